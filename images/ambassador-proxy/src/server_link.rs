@@ -2,7 +2,6 @@
 //! the discovery of its pool.
 
 use std::any::Any;
-use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -50,7 +49,8 @@ pub(crate) struct ServerLink {
 
 #[derive(Debug)]
 struct Failing {
-    reason: String,
+    /// The error that was logged last.
+    error: ServerError,
     /// The failures of TLS that were logged.
     tls_failures: Vec<Failure>,
 }
@@ -132,7 +132,7 @@ impl ServerLink {
 
     /// Why the server fails. `None` if it has replied since its last failure.
     pub(crate) fn failure_reason(&self) -> Option<String> {
-        Some(self.failing.lock().as_ref()?.reason.clone())
+        Some(describe(&self.failing.lock().as_ref()?.error))
     }
 
     pub(crate) fn is_failing(&self) -> bool {
@@ -154,22 +154,18 @@ impl ServerLink {
         self.note_failure(error, is_tls.then_some(error.failure));
     }
 
-    fn note_failure(&self, reason: &dyn Display, tls_failure: Option<Failure>) {
+    fn note_failure(&self, error: &ServerError, tls_failure: Option<Failure>) {
         let mut failing = self.failing.lock();
         let is_known = failing.as_ref().is_some_and(|failing| {
             tls_failure.is_none_or(|failure| {
-                failing.tls_failures.contains(&failure) || failing.reason == failure.to_string()
+                failing.tls_failures.contains(&failure) || failing.error == failure.into()
             })
         });
         if is_known || self.is_replaced() {
             return;
         }
 
-        let mut reason = reason.to_string();
-        if reason == Failure::Closed.to_string() {
-            // Clients get the word that nutcracker has for this, which is `unknown`.
-            "the server closed the connection".clone_into(&mut reason);
-        }
+        let reason = describe(error);
         let pool = self.source.lock().configured.name.clone();
         if self.is_replica {
             warn!(server = %self.label, pool, reason, "replica is failing; its reads go to other servers until it recovers");
@@ -179,7 +175,7 @@ impl ServerLink {
         let mut tls_failures = failing.take().map(|it| it.tls_failures).unwrap_or_default();
         tls_failures.extend(tls_failure);
         *failing = Some(Failing {
-            reason,
+            error: error.clone(),
             tls_failures,
         });
         self.check_wanted.notify_one();
@@ -208,8 +204,14 @@ impl ServerHooks for ServerLink {
         }
     }
 
-    fn failed(&self, reason: &dyn Display) {
-        self.note_failure(reason, None);
+    fn failed(&self, failure: Failure) {
+        self.note_failure(&failure.into(), None);
+        self.request_discovery();
+    }
+
+    fn rejected(&self, reply: &[u8]) {
+        let detail = reply[1..].trim_ascii_end().escape_ascii().to_string();
+        self.note_failure(&ServerError::new(Failure::Rejected, detail), None);
         self.request_discovery();
     }
 
@@ -227,6 +229,15 @@ impl ServerHooks for ServerLink {
     fn login_accepted(&self) {
         self.logged_refusals.lock().clear();
     }
+}
+
+/// The reason for a failure, as the log and the status show it.
+fn describe(error: &ServerError) -> String {
+    if *error == Failure::Closed.into() {
+        // Clients get the word that nutcracker has for this, which is `unknown`.
+        return "the server closed the connection".to_owned();
+    }
+    error.to_string()
 }
 
 /// Whether a failure comes from TLS, or from the lack of it.

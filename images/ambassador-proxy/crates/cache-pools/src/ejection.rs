@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::time::Duration;
 
+use cache_protocol::failure::Failure;
 use timestamps::MonotonicMs;
 
 use crate::config::{Address, Compat, PoolConfig, ServerConfig};
@@ -31,7 +32,10 @@ pub trait ServerHooks: Any + Debug + Send + Sync {
     fn request_discovery(&self) {}
 
     /// Notes why a connection to the server, or a request on it, has failed.
-    fn failed(&self, _reason: &dyn Display) {}
+    fn failed(&self, _failure: Failure) {}
+
+    /// Notes an error reply with which the server shows that it cannot serve requests, such as `-LOADING`.
+    fn rejected(&self, _reply: &[u8]) {}
 
     /// Notes that the server was ejected.
     fn ejected(&self);

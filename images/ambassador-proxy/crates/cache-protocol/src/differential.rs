@@ -11,7 +11,7 @@ use crate::{Protocol, ProtocolError, Scan, Span};
 
 /// The frames of a stream, each with its length and a description of its content, and the error that ends the stream,
 /// if there is one.
-type Frames = (Vec<(usize, String)>, Option<&'static str>);
+type Frames = (Vec<(usize, String)>, Option<String>);
 
 /// Result of a simple parser for the first frame of a stream.
 enum Found {
@@ -186,7 +186,7 @@ fn follow(
                     least = need;
                     break;
                 }
-                Err(error) => return (frames, Some(error.0)),
+                Err(error) => return (frames, Some(error.to_string())),
             }
         }
     }
@@ -204,7 +204,7 @@ fn obviously(bytes: &[u8], parse: impl Fn(&[u8]) -> Found) -> Frames {
                 at += length;
             }
             Found::More => break,
-            Found::Error(error) => return (frames, Some(error)),
+            Found::Error(error) => return (frames, Some(error.to_owned())),
         }
     }
     (frames, None)
@@ -241,8 +241,8 @@ fn pass_on(
                 }
                 Err(error) => {
                     assert_eq!(
-                        (frame, Some(error.0)),
-                        (whole.0.len(), whole.1),
+                        (frame, Some(error.to_string())),
+                        (whole.0.len(), whole.1.clone()),
                         "in pieces"
                     );
                     return;
@@ -250,7 +250,7 @@ fn pass_on(
             }
         }
     }
-    assert_eq!((frame, None), (whole.0.len(), whole.1), "in pieces");
+    assert_eq!((frame, None), (whole.0.len(), whole.1.clone()), "in pieces");
 }
 
 /// Reads a request as a large one that is passed on while it arrives, and checks that its end is where the scanner has
@@ -367,14 +367,14 @@ fn obviously_reply(bytes: &[u8]) -> Option<Frames> {
         match reply(&bytes[at..], 0) {
             Ok(Some(((), length))) => {
                 if !bytes[at..at + length].ends_with(b"\r\n") {
-                    return Some((frames, Some("a reply does not end with CRLF")));
+                    return Some((frames, Some("a reply does not end with CRLF".to_owned())));
                 }
                 frames.push((length, String::new()));
                 at += length;
             }
             Ok(None) => break,
             Err("too deep") => return None,
-            Err(error) => return Some((frames, Some(error))),
+            Err(error) => return Some((frames, Some(error.to_owned()))),
         }
     }
     Some((frames, None))

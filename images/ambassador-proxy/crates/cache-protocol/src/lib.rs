@@ -12,6 +12,7 @@ pub mod commands;
 pub mod description;
 #[cfg(any(test, feature = "differential"))]
 pub mod differential;
+mod error;
 pub mod failure;
 pub mod keys;
 pub mod memcache;
@@ -24,6 +25,8 @@ pub mod resp;
 mod tests;
 
 use std::fmt;
+
+pub use error::ProtocolError;
 
 /// Maximum number of elements in one request (`*N`). Many more would not fit into Redis's query buffer of 1 GiB.
 pub(crate) const ELEMENTS_MAX: i64 = 1 << 27;
@@ -108,11 +111,6 @@ impl Scan {
         Scan::More { need: length + 1 }
     }
 }
-
-/// The bytes are not valid in the protocol. The next frame cannot be found, so the connection has to be closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct ProtocolError(pub &'static str);
 
 /// Reads a decimal number of at most 19 digits. `None` if `text` has any other character, such as a sign.
 #[inline]

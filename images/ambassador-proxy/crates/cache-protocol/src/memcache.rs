@@ -35,8 +35,6 @@ const SKIPPED_BYTES_MAX: u64 = 1 << 62;
 
 /// First byte of each request in the binary protocol of memcached.
 const BINARY_REQUEST: u8 = 0x80;
-/// The error for a request in the binary protocol.
-pub const BINARY_PROTOCOL: &str = "the binary protocol is not supported";
 
 /// Reply of memcached to a line with wrong arguments.
 const BAD_FORMAT: &str = "CLIENT_ERROR bad command line format";
@@ -115,7 +113,7 @@ impl RequestScan {
     pub fn scan(&mut self, bytes: &[u8]) -> Result<Scan, ProtocolError> {
         // Without this error, a client that uses the binary protocol would wait until its own timeout.
         if self.line.is_none() && bytes.first() == Some(&BINARY_REQUEST) {
-            return Err(ProtocolError(BINARY_PROTOCOL));
+            return Err(ProtocolError::BinaryProtocol);
         }
         let line = match self.line {
             Some(line) => line,
@@ -129,7 +127,7 @@ impl RequestScan {
                     self.searched = bytes.len();
                     return Ok(Scan::longer_than(bytes.len()));
                 }
-                _ => return Err(ProtocolError("line too long")),
+                _ => return Err(ProtocolError::LineTooLong),
             },
         };
         let end = line.line_bytes + line.body_bytes;
@@ -137,7 +135,7 @@ impl RequestScan {
             return Ok(Scan::More { need: end });
         }
         if line.body_bytes > 0 && bytes[end - 2..end] != *b"\r\n" {
-            return Err(ProtocolError("bad data chunk"));
+            return Err(ProtocolError::BadDataChunk);
         }
         Ok(Scan::Done(end))
     }

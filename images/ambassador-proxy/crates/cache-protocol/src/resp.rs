@@ -35,21 +35,21 @@ fn read_header(bytes: &[u8], at: usize) -> Result<Option<(i64, usize)>, Protocol
             break;
         }
         if place - first >= 18 {
-            return Err(ProtocolError("invalid length"));
+            return Err(ProtocolError::InvalidLength);
         }
         value = value * 10 + i64::from(digit);
         place += 1;
     }
     if place - first > 1 && bytes[first] == b'0' {
         // Redis closes the connection after such a number. On a shared connection, this would affect all clients.
-        return Err(ProtocolError("invalid length"));
+        return Err(ProtocolError::InvalidLength);
     }
     match (bytes.get(place), bytes.get(place + 1)) {
         (Some(b'\r'), Some(b'\n')) if place > first => {
             Ok(Some((if negative { -value } else { value }, place + 2)))
         }
         (None, _) | (Some(b'\r'), None) if place - at < HEADER_BYTES_MAX => Ok(None),
-        _ => Err(ProtocolError("invalid length")),
+        _ => Err(ProtocolError::InvalidLength),
     }
 }
 
@@ -83,7 +83,7 @@ impl RequestScan {
                 return Ok(Scan::longer_than(bytes.len()));
             };
             if count > ELEMENTS_MAX {
-                return Err(ProtocolError("invalid multibulk length"));
+                return Err(ProtocolError::InvalidArrayLength);
             }
             self.has_header = true;
             self.args_left = count.max(0) as u32;
@@ -95,19 +95,19 @@ impl RequestScan {
                     return Ok(Scan::longer_than(self.place));
                 }
                 Some(b'$') => {}
-                Some(_) => return Err(ProtocolError("expected '$'")),
+                Some(_) => return Err(ProtocolError::ExpectedBulk),
             }
             let Some((length, body)) = read_header(bytes, self.place)? else {
                 return Ok(Scan::longer_than(bytes.len()));
             };
             if !(0..=BULK_BYTES_MAX).contains(&length) {
-                return Err(ProtocolError("invalid bulk length"));
+                return Err(ProtocolError::InvalidBulkLength);
             }
             let end = body + length as usize;
             match (bytes.get(end), bytes.get(end + 1)) {
                 (Some(b'\r'), Some(b'\n')) => {}
                 (None, _) | (Some(b'\r'), None) => return Ok(Scan::More { need: end + 2 }),
-                _ => return Err(ProtocolError("a bulk string does not end with CRLF")),
+                _ => return Err(ProtocolError::UnterminatedBulk),
             }
             self.args.push(Span::new(body, end));
             self.args_left -= 1;
@@ -124,7 +124,7 @@ impl RequestScan {
                 self.place = bytes.len();
                 Ok(Scan::longer_than(bytes.len()))
             }
-            _ => Err(ProtocolError("too big inline request")),
+            _ => Err(ProtocolError::InlineTooLong),
         }
     }
 
@@ -182,13 +182,13 @@ impl RequestTail {
                 return Ok(place);
             }
             if bytes[place] != b'$' {
-                return Err(ProtocolError("expected '$'"));
+                return Err(ProtocolError::ExpectedBulk);
             }
             let Some((length, body)) = read_header(bytes, place)? else {
                 return Ok(place);
             };
             if !(0..=BULK_BYTES_MAX).contains(&length) {
-                return Err(ProtocolError("invalid bulk length"));
+                return Err(ProtocolError::InvalidBulkLength);
             }
             self.args_left -= 1;
             self.body_bytes_left = length as usize + 2;
@@ -219,7 +219,6 @@ pub fn split_inline(line: &[u8]) -> Result<Vec<Vec<u8>>, ProtocolError> {
 
 /// Reads the first argument of an inline command. Also returns the rest of the line.
 fn inline_argument(text: &[u8]) -> Result<(Vec<u8>, &[u8]), ProtocolError> {
-    const UNBALANCED: ProtocolError = ProtocolError("unbalanced quotes in request");
     let mut arg = Vec::new();
     let mut quote = None;
     let mut at = 0;
@@ -231,12 +230,12 @@ fn inline_argument(text: &[u8]) -> Result<(Vec<u8>, &[u8]), ProtocolError> {
             (None, _) if byte.is_ascii_whitespace() => break,
             (Some(open), _) if byte == open => {
                 if text.get(at).is_some_and(|next| !next.is_ascii_whitespace()) {
-                    return Err(UNBALANCED);
+                    return Err(ProtocolError::UnbalancedQuotes);
                 }
                 quote = None;
             }
             (Some(b'"'), b'\\') => {
-                let escape = *text.get(at).ok_or(UNBALANCED)?;
+                let escape = *text.get(at).ok_or(ProtocolError::UnbalancedQuotes)?;
                 at += 1;
                 let hex = text
                     .get(at..at + 2)
@@ -264,7 +263,7 @@ fn inline_argument(text: &[u8]) -> Result<(Vec<u8>, &[u8]), ProtocolError> {
         }
     }
     if quote.is_some() {
-        Err(UNBALANCED)
+        Err(ProtocolError::UnbalancedQuotes)
     } else {
         Ok((arg, &text[at..]))
     }
@@ -349,7 +348,7 @@ impl ReplyScan {
         }
         // If the length of a string is wrong, the client would misunderstand all later replies.
         if !bytes[..self.place].ends_with(b"\r\n") {
-            return Err(ProtocolError("a reply does not end with CRLF"));
+            return Err(ProtocolError::UnterminatedReply);
         }
         Ok(Scan::Done(self.place))
     }
@@ -368,7 +367,7 @@ impl ReplyScan {
             b'%' => 2 * number.max(0) as u64,
             // The element that an attribute describes follows after the attribute.
             b'|' => 2 * number.max(0) as u64 + 1,
-            _ => return Err(ProtocolError("a reply has an unknown type")),
+            _ => return Err(ProtocolError::UnknownReplyType),
         };
         self.place = next;
         self.elements_left = (self.elements_left - 1).saturating_add(elements);
@@ -385,7 +384,7 @@ impl ReplyScan {
                 self.searched = bytes.len();
                 Ok(None)
             }
-            _ => Err(ProtocolError("a line of a reply is too long")),
+            _ => Err(ProtocolError::ReplyLineTooLong),
         }
     }
 

@@ -235,9 +235,9 @@ fn scanners_agree_with_simple_parsers_on_streams_from_fuzzing() {
 
 // === Limits ===
 
-fn request_error(bytes: &[u8]) -> &'static str {
+fn request_error(bytes: &[u8]) -> String {
     let mut scan = resp::RequestScan::default();
-    let error = scan.scan(bytes).unwrap_err().0;
+    let error = scan.scan(bytes).unwrap_err().to_string();
     assert_eq!(
         scan.args.capacity(),
         0,
@@ -272,7 +272,10 @@ fn announced_sizes_allocate_no_memory() {
             assert_eq!(request_error(header.as_bytes()), "invalid length");
             let mut scan = resp::ReplyScan::default();
             let reply = format!("*{sign}{digits}\r\n");
-            assert_eq!(scan.scan(reply.as_bytes()).unwrap_err().0, "invalid length");
+            assert_eq!(
+                scan.scan(reply.as_bytes()).unwrap_err().to_string(),
+                "invalid length"
+            );
         }
     }
     let mut scan = resp::RequestScan::default();
@@ -343,7 +346,7 @@ fn lines_beyond_the_length_limit_are_refused() {
 #[test]
 fn the_binary_protocol_of_memcached_is_refused_at_once() {
     let scanned = memcache::RequestScan::default().scan(&[0x80]);
-    assert!(scanned.unwrap_err().0.contains("binary protocol"));
+    assert!(scanned.unwrap_err().to_string().contains("binary protocol"));
 }
 
 /// A scan goes on where the last one has stopped. Otherwise the time for a request that arrives byte by byte would grow

@@ -1,15 +1,14 @@
 //! Sends requests to servers, for both protocols, and replies with an error when that fails.
 
 use cache_pools::rejections::Remedy;
-use cache_protocol::Protocol;
-use cache_protocol::memcache::{BINARY_PROTOCOL, ReplyKind};
+use cache_protocol::memcache::ReplyKind;
+use cache_protocol::{Protocol, ProtocolError};
 
 use crate::client::Client;
 use crate::client::replies::CloseState;
 use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
-use crate::refusal::REQUEST_TOO_LARGE;
 use crate::state::fragments::{Merge, MergedReply};
 use crate::state::request::{ExpectedReply, Sender, WHOLE};
 use crate::state::split::{QueuedFragment, SplitPlan, Target};
@@ -230,16 +229,16 @@ pub(crate) fn close_without_reply(client: &mut Client, upstreams: &mut Upstreams
 /// because the proxy cannot find the beginning of the next request.
 ///
 /// A strict pool closes at once, as nutcracker does. Replies that were not sent are lost.
-pub(crate) fn refuse_bytes(client: &mut Client, upstreams: &mut Upstreams, reason: &str) {
+pub(crate) fn refuse_bytes(client: &mut Client, upstreams: &mut Upstreams, reason: ProtocolError) {
     upstreams.stats.protocol_errors.add(1);
-    if reason == BINARY_PROTOCOL {
+    if reason == ProtocolError::BinaryProtocol {
         note_rejection(
             client,
             upstreams,
             "memcached's binary protocol",
             Remedy::TextProtocol,
         );
-    } else if reason == REQUEST_TOO_LARGE {
+    } else if reason == ProtocolError::RequestTooLarge {
         let limit = upstreams.pool(client.pool).plan.conf.request_max;
         note_rejection(
             client,

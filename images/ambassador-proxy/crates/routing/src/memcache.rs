@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cache_pools::rejections::Remedy;
+use cache_protocol::ProtocolError;
 use cache_protocol::Span;
 use cache_protocol::memcache::{Line, ReplyKind, Verb};
 
@@ -15,7 +16,6 @@ use crate::forward::{
     send_to_all, sender,
 };
 use crate::pool::PLACEHOLDER;
-use crate::refusal::NOT_HTTP;
 use crate::state::fragments::{Merge, MergedReply};
 use crate::state::request::ExpectedReply;
 use crate::state::scanner::Scanner;
@@ -92,7 +92,7 @@ fn handle_line(
             client.replies.reply_locally(stats.as_bytes());
         }
         Verb::Quit => client.replies.end(CloseState::AfterReplies),
-        Verb::Http => refuse_bytes(client, upstreams, NOT_HTTP),
+        Verb::Http => refuse_bytes(client, upstreams, ProtocolError::Http),
         Verb::Bad(error) => {
             upstreams.stats.protocol_errors.add(1);
             reply_locally(client, line.noreply, format!("{error}\r\n").as_bytes());

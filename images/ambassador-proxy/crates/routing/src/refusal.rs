@@ -2,12 +2,18 @@
 
 use crate::limits::COMMAND_NAME_BYTES_MAX;
 
-/// Error for a client whose request exceeds `request_max`, before its connection is closed.
-pub(crate) const REQUEST_TOO_LARGE: &str = "the request is larger than the pool's request_max";
-/// Error for a client that speaks HTTP, before its connection is closed.
-pub(crate) const NOT_HTTP: &str = "this port serves Redis or memcached, not HTTP";
 /// Error for a Redis client above a connection limit. Libraries know this text, and retry.
 pub(crate) const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
+
+/// Why a pool does not serve a Redis command that the proxy knows.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum Unsupported {
+    #[error("it concerns all keys, so the pool needs keyspace_commands: true")]
+    NeedsKeyspaceCommands,
+    /// The command is not possible on shared connections, for this reason.
+    #[error("{0}")]
+    WhenShared(&'static str),
+}
 
 /// Why the proxy refuses a Redis command. Where Redis has such an error, the text is the same.
 #[derive(Debug, thiserror::Error)]

@@ -1,6 +1,6 @@
 //! Finds the requests in the bytes that a client has sent, and hands each to the module of its protocol.
 
-use cache_protocol::{Protocol, Scan};
+use cache_protocol::{Protocol, ProtocolError, Scan};
 
 use crate::client::Client;
 use crate::client::replies::CloseState;
@@ -9,7 +9,6 @@ use crate::forward::{Handled, refuse_bytes};
 use crate::limits::STREAMING_BYTES;
 use crate::memory::buffer::remove_front;
 use crate::redis::{continuity, dispatch};
-use crate::refusal::REQUEST_TOO_LARGE;
 use crate::{memcache, passthrough, streaming};
 
 /// Handles the requests in the bytes that were kept for a client, as far as they are complete.
@@ -62,7 +61,7 @@ pub(crate) fn handle_requests(
         if let Ok(Scan::Done(length) | Scan::More { need: length }) = scanned
             && length as u64 > upstreams.pool(client.pool).plan.conf.request_max
         {
-            refuse_bytes(client, upstreams, REQUEST_TOO_LARGE);
+            refuse_bytes(client, upstreams, ProtocolError::RequestTooLarge);
             return bytes.len();
         }
         match scanned {
@@ -92,7 +91,7 @@ pub(crate) fn handle_requests(
             }
             Ok(Scan::More { .. }) => return used,
             Err(error) => {
-                refuse_bytes(client, upstreams, error.0);
+                refuse_bytes(client, upstreams, error);
                 return bytes.len();
             }
         }

@@ -11,7 +11,7 @@
 use cache_protocol::commands::Route;
 use cache_protocol::keys::Arguments;
 use cache_protocol::memcache::{ReplyKind, Verb};
-use cache_protocol::{memcache, resp};
+use cache_protocol::{ProtocolError, memcache, resp};
 
 use crate::client::Client;
 use crate::client::replies::CloseState;
@@ -24,7 +24,6 @@ use crate::limits::{NEVER, STREAMING_BYTES};
 use crate::memcache::reply_kind;
 use crate::redis::admission::{admit, closes, is_discoverable};
 use crate::redis::multi_key::{Server, locate_command};
-use crate::refusal::REQUEST_TOO_LARGE;
 use crate::state::request::ExpectedReply;
 use crate::state::scanner::{Scanner, StreamedRequest, Tail};
 use crate::table::UpstreamIndex;
@@ -244,12 +243,12 @@ pub(crate) fn pass(client: &mut Client, upstreams: &mut Upstreams, bytes: &[u8])
 ///
 /// # Errors
 /// The bytes are not valid in the protocol, or the request exceeds `request_max`.
-fn take_bytes(streaming: &mut StreamedRequest, bytes: &[u8]) -> Result<usize, &'static str> {
-    let taken = streaming.tail.pass(bytes).map_err(|error| error.0)?;
+fn take_bytes(streaming: &mut StreamedRequest, bytes: &[u8]) -> Result<usize, ProtocolError> {
+    let taken = streaming.tail.pass(bytes)?;
     streaming.bytes_left = streaming
         .bytes_left
         .checked_sub(taken as u64)
-        .ok_or(REQUEST_TOO_LARGE)?;
+        .ok_or(ProtocolError::RequestTooLarge)?;
     Ok(taken)
 }
 

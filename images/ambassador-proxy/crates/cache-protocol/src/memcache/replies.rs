@@ -47,7 +47,7 @@ impl ReplyScan {
             let found = memchr::memchr(b'\n', &bytes[from..]);
             let end = found.map_or(bytes.len(), |at| from + at);
             if end - self.next_line > REPLY_LINE_BYTES_MAX {
-                return Err(ProtocolError("a line of a reply is too long"));
+                return Err(ProtocolError::ReplyLineTooLong);
             }
             let Some(at) = found else {
                 self.searched = bytes.len();
@@ -97,7 +97,7 @@ fn read_line(line: &[u8], kind: ReplyKind) -> Result<(usize, bool), ProtocolErro
         .nth(length_at)
         .and_then(decimal)
         .filter(|&length| length <= BULK_BYTES_MAX as u64)
-        .ok_or(ProtocolError("a value has no valid length"))?;
+        .ok_or(ProtocolError::InvalidValueLength)?;
     Ok((length as usize + 2, kind == ReplyKind::Meta))
 }
 

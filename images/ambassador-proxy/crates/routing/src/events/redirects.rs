@@ -59,9 +59,7 @@ impl Core {
         let has_replica_failed = up.kind == ServerKind::Replica && is_replica_error(error);
         if has_replica_failed {
             up.server.set_bypassed(true);
-            up.server
-                .hooks
-                .failed(&error[1..].trim_ascii_end().escape_ascii());
+            up.server.hooks.rejected(error);
         } else if self.upstreams.pool(pool).disconnects_after_reply(error) {
             self.take_cluster_down(upstream, id, seq);
             return true;

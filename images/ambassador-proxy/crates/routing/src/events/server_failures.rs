@@ -80,12 +80,9 @@ impl Core {
         match (failure, &up.unread_error) {
             // A refused password is logged separately.
             (Failure::Handshake, _) => {}
-            (Failure::Rejected, Some(error)) => {
-                let reason = error[1..].trim_ascii_end().escape_ascii();
-                up.server.hooks.failed(&reason);
-            }
+            (Failure::Rejected, Some(error)) => up.server.hooks.rejected(error),
             _ if was_idle => up.server.hooks.request_discovery(),
-            _ => up.server.hooks.failed(&failure),
+            _ => up.server.hooks.failed(failure),
         }
         up.server.hooks.connection_lost();
 
@@ -263,7 +260,7 @@ impl Core {
         let up = &mut self.upstreams.connections[upstream];
         let late = up.pending.time_out(now);
         up.stats.server_timedout.add(1);
-        up.server.hooks.failed(&Failure::TimedOut);
+        up.server.hooks.failed(Failure::TimedOut);
         let error = self.error_for_clients(upstream, Failure::TimedOut);
         for pending in late {
             self.fail_pending_reply(pending, Failure::TimedOut, error.as_deref());

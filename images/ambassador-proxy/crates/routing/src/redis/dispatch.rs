@@ -4,7 +4,7 @@ use cache_protocol::commands::{Command, Keyless, Route, lookup};
 use cache_protocol::keys::{Arguments, Layout};
 use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp::{RequestScan, push_bulk, push_header, push_request, split_inline};
-use cache_protocol::{Span, is_http};
+use cache_protocol::{ProtocolError, Span, is_http};
 
 use super::admission::{admit, is_discoverable, leaves_error_unread, refuse};
 use super::multi_key::locate_command;
@@ -19,7 +19,7 @@ use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{Handled, close_after_error, forward_to, refuse_bytes, send_fragments};
 use crate::pool::PLACEHOLDER;
-use crate::refusal::NOT_HTTP;
+use crate::refusal::Unsupported;
 use crate::state::fragments::{Merge, MergedReply};
 use crate::state::scanner::Scanner;
 use crate::state::split::{SplitPlan, Target};
@@ -47,7 +47,7 @@ pub(crate) fn handle(client: &mut Client, upstreams: &mut Upstreams, frame: &[u8
 fn handle_inline(client: &mut Client, upstreams: &mut Upstreams, line: &[u8]) -> Handled {
     let is_strict = upstreams.pool(client.pool).strict;
     let frame = match inline_as_array(line) {
-        _ if is_strict => Err("expected '*'"),
+        _ if is_strict => Err(ProtocolError::ExpectedArray),
         frame => frame,
     };
     let mut scanner = RequestScan::default();
@@ -65,15 +65,15 @@ fn handle_inline(client: &mut Client, upstreams: &mut Upstreams, line: &[u8]) ->
 ///
 /// # Errors
 /// Why the line is not a command.
-fn inline_as_array(line: &[u8]) -> Result<Vec<u8>, &'static str> {
-    let args = split_inline(line).map_err(|error| error.0)?;
+fn inline_as_array(line: &[u8]) -> Result<Vec<u8>, ProtocolError> {
+    let args = split_inline(line)?;
     let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
 
     // `SET key HTTP/1.1` is a Redis command, but `GET / HTTP/1.1` has too many arguments for one.
     let command = args.first().and_then(|name| lookup(name));
     let is_command = command.is_some_and(|command| args.len() <= command.args_max as usize);
     if is_http(line) && !is_command {
-        return Err(NOT_HTTP);
+        return Err(ProtocolError::Http);
     }
 
     let mut frame = Vec::new();
@@ -92,7 +92,7 @@ fn handle_args(
     let Some(name) = args.first() else {
         // The request is `*0` or an empty line. Redis ignores both.
         if upstreams.pool(client.pool).strict {
-            refuse_bytes(client, upstreams, "empty request");
+            refuse_bytes(client, upstreams, ProtocolError::EmptyRequest);
         }
         return Handled::Done;
     };
@@ -160,7 +160,12 @@ fn handle_args(
             }
             Route::ScanServers => return scan(client, upstreams, arguments),
             Route::Transaction => transaction::begin_or_end(client, command),
-            Route::Refused(reason) => keyless::refuse(client, upstreams, command.name, reason),
+            Route::Refused(reason) => keyless::refuse(
+                client,
+                upstreams,
+                command.name,
+                Unsupported::WhenShared(reason),
+            ),
             Route::Anywhere => forward(client, upstreams, reader, PLACEHOLDER, frame),
             Route::Local(kind) => return local::handle(client, upstreams, kind, arguments),
             Route::SplitArray => split(

@@ -16,13 +16,12 @@ use crate::config::Compat;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::{Handled, close_after_error, forward_to, note_rejection, send_merged};
 use crate::pool::{PLACEHOLDER, Pool};
-
+use crate::refusal::Unsupported;
 use crate::state::fragments::{Merge, MergedReply};
 
 /// Reason to refuse a command without keys in a pool with several servers.
 pub(super) const ONE_OF_MANY: &str =
     "it concerns all servers of the pool, but a request goes to one";
-const NEEDS_SETTING: &str = "it concerns all keys, so the pool needs keyspace_commands: true";
 const DISTURBS: &str =
     "this subcommand would disturb other clients; connect to the server directly";
 
@@ -30,24 +29,26 @@ const DISTURBS: &str =
 ///
 /// # Errors
 /// The reason for the client.
-pub(super) fn check(
-    pool: &Pool,
-    keyless: Keyless,
-    args: Arguments<'_>,
-) -> Result<(), &'static str> {
+pub(super) fn check(pool: &Pool, keyless: Keyless, args: Arguments<'_>) -> Result<(), Unsupported> {
     let has_one_server = pool.has_one_server();
     let allows_keyspace = pool.plan.conf.keyspace_commands;
     match keyless {
         Keyless::Script | Keyless::Function if args.is(1, b"kill") || args.is(1, b"debug") => {
-            Err(DISTURBS)
+            Err(Unsupported::WhenShared(DISTURBS))
         }
-        Keyless::Flush if !allows_keyspace => Err(NEEDS_SETTING),
+        Keyless::Flush if !allows_keyspace => Err(Unsupported::NeedsKeyspaceCommands),
         _ if has_one_server => Ok(()),
         Keyless::Script if args.is_one_of(1, &[b"load", b"exists", b"flush"]) => Ok(()),
-        Keyless::Script => Err("only the subcommands LOAD, EXISTS and FLUSH are"),
-        Keyless::Keys | Keyless::Count if !allows_keyspace => Err(NEEDS_SETTING),
+        Keyless::Script => Err(Unsupported::WhenShared(
+            "only the subcommands LOAD, EXISTS and FLUSH are",
+        )),
+        Keyless::Keys | Keyless::Count if !allows_keyspace => {
+            Err(Unsupported::NeedsKeyspaceCommands)
+        }
         Keyless::Keys | Keyless::Count | Keyless::Flush | Keyless::PubSub => Ok(()),
-        Keyless::Function | Keyless::Wait | Keyless::Other => Err(ONE_OF_MANY),
+        Keyless::Function | Keyless::Wait | Keyless::Other => {
+            Err(Unsupported::WhenShared(ONE_OF_MANY))
+        }
     }
 }
 
@@ -57,20 +58,25 @@ pub(super) fn note_refusal(
     client: &Client,
     upstreams: &mut Upstreams,
     name: &str,
-    reason: &str,
+    reason: Unsupported,
 ) -> String {
-    if reason == NEEDS_SETTING {
+    if let Unsupported::NeedsKeyspaceCommands = reason {
         note_rejection(client, upstreams, name, Remedy::KeyspaceCommands);
     } else if upstreams.pool(client.pool).has_one_server() {
         note_rejection(client, upstreams, name, Remedy::Passthrough);
         return format!("{reason}; passthrough: true would allow it");
     }
-    reason.to_owned()
+    reason.to_string()
 }
 
 /// Refuses a command that is not possible on shared connections, or needs a pool key.
 #[cold]
-pub(super) fn refuse(client: &mut Client, upstreams: &mut Upstreams, name: &str, reason: &str) {
+pub(super) fn refuse(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    name: &str,
+    reason: Unsupported,
+) {
     let reason = note_refusal(client, upstreams, name, reason);
     refuse_unsupported(client, name, &reason);
 }

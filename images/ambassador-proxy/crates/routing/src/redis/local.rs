@@ -18,6 +18,9 @@ use crate::forward::{Handled, close_after_error, note_rejection};
 use crate::passthrough;
 use crate::pool::PoolPlan;
 
+/// An error for the client, encoded in RESP.
+struct ErrorReply(&'static str);
+
 /// Handles a command to which the proxy replies itself.
 pub(super) fn handle(
     client: &mut Client,
@@ -84,7 +87,7 @@ fn reply(client: &mut Client, upstreams: &mut Upstreams, local: Local, args: Arg
             };
             let reply = match authenticate(client, upstreams, user, password) {
                 Ok(()) => "+OK\r\n",
-                Err(error) => error,
+                Err(ErrorReply(error)) => error,
             };
             client.replies.reply_locally(reply.as_bytes());
             return passthrough::open(client, upstreams);
@@ -105,7 +108,7 @@ fn reply(client: &mut Client, upstreams: &mut Upstreams, local: Local, args: Arg
                     let version = upstreams.pool(client.pool).plan.health.version();
                     push_hello(&mut out, client, version);
                 }
-                Err(error) => {
+                Err(ErrorReply(error)) => {
                     client.replies.reply_locally(error.as_bytes());
                     // The error may be in an option after a correct password.
                     return passthrough::open(client, upstreams);
@@ -199,14 +202,16 @@ fn authenticate(
     upstreams: &mut Upstreams,
     user: Option<&[u8]>,
     password: &[u8],
-) -> Result<(), &'static str> {
+) -> Result<(), ErrorReply> {
     let conf = &upstreams.pool(client.pool).plan.conf;
     let Some(expected) = &conf.redis_auth else {
         if conf.server_password_file.is_some() {
             // The application may still have the password that it needed without the proxy.
             return Ok(());
         }
-        return Err("-ERR Client sent AUTH, but no password is set\r\n");
+        return Err(ErrorReply(
+            "-ERR Client sent AUTH, but no password is set\r\n",
+        ));
     };
     let known_user = match user {
         None => true,
@@ -223,9 +228,11 @@ fn authenticate(
     if is_right {
         Ok(())
     } else if user.is_none() {
-        Err("-ERR invalid password\r\n")
+        Err(ErrorReply("-ERR invalid password\r\n"))
     } else {
-        Err("-WRONGPASS invalid username-password pair or user is disabled.\r\n")
+        Err(ErrorReply(
+            "-WRONGPASS invalid username-password pair or user is disabled.\r\n",
+        ))
     }
 }
 
@@ -237,15 +244,19 @@ fn hello(
     client: &mut Client,
     upstreams: &mut Upstreams,
     words: &[&[u8]],
-) -> Result<(), &'static str> {
+) -> Result<(), ErrorReply> {
     let resp = match words.first() {
         None => client.session.resp(),
         Some(&b"2") => RespVersion::Two,
         Some(&b"3") if grants_resp3(&upstreams.pool(client.pool).plan) => RespVersion::Three,
         Some(version) if decimal(version).is_some() => {
-            return Err("-NOPROTO unsupported protocol version\r\n");
+            return Err(ErrorReply("-NOPROTO unsupported protocol version\r\n"));
         }
-        Some(_) => return Err("-ERR Protocol version is not an integer or out of range\r\n"),
+        Some(_) => {
+            return Err(ErrorReply(
+                "-ERR Protocol version is not an integer or out of range\r\n",
+            ));
+        }
     };
     let mut rest = words.get(1..).unwrap_or_default();
     let mut name = None;
@@ -259,15 +270,15 @@ fn hello(
                 name = Some(given);
                 rest
             }
-            _ => return Err("-ERR syntax error in HELLO\r\n"),
+            _ => return Err(ErrorReply("-ERR syntax error in HELLO\r\n")),
         };
     }
     if !client.session.is_authenticated() {
-        return Err(
+        return Err(ErrorReply(
             "-NOAUTH HELLO must be called with the client already authenticated, otherwise the \
              HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and \
              select the RESP protocol version at the same time\r\n",
-        );
+        ));
     }
     client.session.set_resp(resp);
     if let Some(name) = name {

@@ -3,6 +3,8 @@
 //! Clients share the connections to a server. If each command was sent at once, requests of other clients would
 //! come between them and become a part of the transaction.
 
+use std::fmt::Display;
+
 use cache_pools::rejections::Remedy;
 use cache_protocol::commands::{Command, Local, Route};
 use cache_protocol::keys::{Arguments, Key};
@@ -20,18 +22,42 @@ use crate::connection::upstreams::Upstreams;
 use crate::forward::{Handled, fail, note_rejection, sender};
 use crate::limits::{UPSTREAM_BYTES_MAX, UPSTREAM_REQUESTS_MAX};
 use crate::pool::Pool;
+use crate::refusal::Unsupported;
 use crate::state::request::ExpectedReply;
 use crate::state::transaction::{Transaction, push_transaction};
 
 /// Maximum number of commands in a transaction. Each of them gets a reply from the server.
 const COMMANDS_MAX: usize = UPSTREAM_REQUESTS_MAX;
 const WATCH_WAS_REFUSED: &str = "the WATCH before it was refused";
-const ON_OTHER_SERVER: &str = "its key is on another server than the keys before it; keys with the same hash tag are on one server";
-const NOT_ON_WATCHED_SERVER: &str = "its key is on another server than the watched keys; keys with the same hash tag are on one server";
-const IN_OTHER_SLOT: &str = "its key is in another slot of the cluster than the keys before it; keys with the same {hash tag} are in one slot";
 const SPLITTING_ALLOWS: &str = "split_transactions: true would allow it, without atomicity";
 const KEYS_HAVE_MOVED: &[u8] =
     b"-EXECABORT Transaction discarded, because its keys have moved to different servers.\r\n";
+
+/// Why a transaction cannot take a further command.
+#[derive(Debug, thiserror::Error)]
+enum QueueError {
+    /// The whole transaction was refused before, for this reason.
+    #[error("{0}")]
+    Refused(&'static str),
+    #[error("the transaction has more than 16 MiB")]
+    TooLarge,
+    #[error("the transaction has too many commands")]
+    TooManyCommands,
+    #[error("{}", .0.reason())]
+    Keys(MultiKeyError),
+    #[error(
+        "its key is on another server than the keys before it; keys with the same hash tag are on one server"
+    )]
+    OnOtherServer,
+    #[error(
+        "its key is on another server than the watched keys; keys with the same hash tag are on one server"
+    )]
+    NotOnWatchedServer,
+    #[error(
+        "its key is in another slot of the cluster than the keys before it; keys with the same {{hash tag}} are in one slot"
+    )]
+    InOtherSlot,
+}
 
 /// Handles `MULTI`. Also handles `EXEC` and `DISCARD` if there was no `MULTI`.
 pub(super) fn begin_or_end(client: &mut Client, command: &Command) {
@@ -92,7 +118,7 @@ pub(super) fn handle(
             Err(reason) if matches!(route, Route::Watch) => refuse_command(client, name, reason),
             Err(reason) => {
                 let reason = keyless::note_refusal(client, upstreams, name, reason);
-                refuse_command(client, name, &reason);
+                refuse_command(client, name, reason);
             }
         },
     }
@@ -112,7 +138,7 @@ pub(super) fn queue(
     if let Err(reason) = check_command(client, upstreams, frame, keys, can_be_split, pool_splits) {
         if check_command(client, upstreams, frame, keys, can_be_split, true).is_ok() {
             note_rejection(client, upstreams, name, Remedy::SplitTransactions);
-            return refuse_command(client, name, &format!("{reason}; {SPLITTING_ALLOWS}"));
+            return refuse_command(client, name, format!("{reason}; {SPLITTING_ALLOWS}"));
         }
         return refuse_command(client, name, reason);
     }
@@ -123,7 +149,7 @@ pub(super) fn queue(
     client.replies.reply_locally(b"+QUEUED\r\n");
 }
 
-fn refuse_command(client: &mut Client, name: &str, reason: &str) {
+fn refuse_command(client: &mut Client, name: &str, reason: impl Display) {
     client.session.note_refusal(name.as_bytes());
     let error = format!("-ERR '{name}' is not possible in a transaction: {reason}\r\n");
     client.replies.reply_locally(error.as_bytes());
@@ -140,18 +166,18 @@ fn check_command(
     keys: &[Key],
     can_be_split: bool,
     pool_splits: bool,
-) -> Result<(), &'static str> {
+) -> Result<(), QueueError> {
     let Some(transaction) = client.session.transaction() else {
         return Ok(());
     };
     if let Some(reason) = transaction.refusal() {
-        return Err(reason);
+        return Err(QueueError::Refused(reason));
     }
     if transaction.bytes().len() + frame.len() > UPSTREAM_BYTES_MAX {
-        return Err("the transaction has more than 16 MiB");
+        return Err(QueueError::TooLarge);
     }
     if transaction.command_count() == COMMANDS_MAX {
-        return Err("the transaction has too many commands");
+        return Err(QueueError::TooManyCommands);
     }
 
     let now = upstreams.now;
@@ -164,8 +190,8 @@ fn check_command(
         Ok(Ok(server)) if !may_split => server,
         // If the server has failed, `EXEC` gets the error.
         Ok(_) => return Ok(()),
-        Err(MultiKeyError::SeveralServers) if !may_split => return Err(ON_OTHER_SERVER),
-        Err(spread) => return Err(spread.reason()),
+        Err(MultiKeyError::SeveralServers) if !may_split => return Err(QueueError::OnOtherServer),
+        Err(spread) => return Err(QueueError::Keys(spread)),
     };
 
     // All earlier keys are on the server of the first one.
@@ -174,18 +200,18 @@ fn check_command(
     let earlier_key = transaction.key_names().next();
     let first_key = watched_key.map(Vec::as_slice).or(earlier_key);
     if first_key.is_some_and(|first_key| pool.slot(first_key) != pool.slot(key)) {
-        return Err(IN_OTHER_SLOT);
+        return Err(QueueError::InOtherSlot);
     }
     if let Some(first) = earlier_key {
         let first_server = pool.locate(first, now);
         if first_server.is_ok_and(|first_server| first_server != server)
             && client.session.watch().is_none()
         {
-            return Err(ON_OTHER_SERVER);
+            return Err(QueueError::OnOtherServer);
         }
     }
     if !is_with_watched_keys(client, upstreams, server, key) {
-        return Err(NOT_ON_WATCHED_SERVER);
+        return Err(QueueError::NotOnWatchedServer);
     }
     Ok(())
 }
@@ -194,7 +220,7 @@ fn check_command(
 ///
 /// # Errors
 /// The reason for the client.
-fn check_route(pool: &Pool, route: Route, args: Arguments<'_>) -> Result<(), &'static str> {
+fn check_route(pool: &Pool, route: Route, args: Arguments<'_>) -> Result<(), Unsupported> {
     match route {
         // In a transaction, no command blocks.
         Route::Key(_)
@@ -214,8 +240,10 @@ fn check_route(pool: &Pool, route: Route, args: Arguments<'_>) -> Result<(), &'s
         | Route::Watch
         | Route::Subscribe(_)
         | Route::Unsubscribe(_)
-        | Route::Local(_) => Err("the proxy supports it only outside of transactions"),
-        Route::Refused(reason) => Err(reason),
+        | Route::Local(_) => Err(Unsupported::WhenShared(
+            "the proxy supports it only outside of transactions",
+        )),
+        Route::Refused(reason) => Err(Unsupported::WhenShared(reason)),
     }
 }
 
