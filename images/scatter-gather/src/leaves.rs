@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use gathering::balance::{Balancer, Endpoint, EndpointId};
 use gathering::hedge::{HedgeConfig, Hedging};
+use gathering::shard::ShardNumber;
 use management::NamedMutex;
 use parking_lot::Mutex;
 use resolver::Name;
@@ -132,16 +133,16 @@ impl Leaves {
     }
 
     /// Whether a shard has a replica that is not in `tried`.
-    pub(crate) fn has_other(&self, shard: usize, tried: &[EndpointId]) -> bool {
+    pub(crate) fn has_other(&self, shard: ShardNumber, tried: &[EndpointId]) -> bool {
         self.with(|balancer| {
-            balancer.shards[shard]
+            balancer.shards[shard.0]
                 .iter()
                 .any(|replica| !tried.contains(replica))
         })
     }
 
     /// Whether a shard has a replica that is not in `tried`, or a host name whose lookup may bring one.
-    pub(crate) fn may_have_other(&self, shard: usize, tried: &[EndpointId]) -> bool {
+    pub(crate) fn may_have_other(&self, shard: ShardNumber, tried: &[EndpointId]) -> bool {
         self.has_other(shard, tried) || self.state.lock().names_of(shard).next().is_some()
     }
 
@@ -149,7 +150,7 @@ impl Leaves {
     /// all known replicas, waits for the result, so that the request can call a new one.
     pub(crate) async fn look_up_after_failure(
         &self,
-        shard: usize,
+        shard: ShardNumber,
         tried: &[EndpointId],
         time_left: Duration,
     ) {
@@ -171,13 +172,13 @@ impl Leaves {
     }
 
     /// Waits for the first addresses of shards that have none yet, as after a start or a reload.
-    pub(crate) async fn first_lookups(&self, shards: &[usize], time_left: Duration) {
+    pub(crate) async fn first_lookups(&self, shards: &[ShardNumber], time_left: Duration) {
         let may_have_address = |name: &&Arc<Name>| name.is_new() || !name.addresses().is_empty();
         let mut names = Vec::new();
         {
             let state = self.state.lock();
             for &shard in shards {
-                if state.balancer.shards[shard].is_empty() {
+                if state.balancer.shards[shard.0].is_empty() {
                     names.extend(state.names_of(shard).filter(may_have_address).cloned());
                 }
             }
@@ -188,24 +189,25 @@ impl Leaves {
     }
 
     /// Whether a shard has more than one replica.
-    pub(crate) fn has_replicas(&self, shard: usize) -> bool {
+    pub(crate) fn has_replicas(&self, shard: ShardNumber) -> bool {
         self.with(|balancer| {
-            let replicas = balancer.shards.get(shard);
+            let replicas = balancer.shards.get(shard.0);
             replicas.is_some_and(|replicas| replicas.len() > 1)
         })
     }
 
     /// The first shard for which no address of a leaf is known.
-    pub(crate) fn shard_without_address(&self) -> Option<usize> {
+    pub(crate) fn shard_without_address(&self) -> Option<ShardNumber> {
         self.with(|balancer| balancer.shards.iter().position(Vec::is_empty))
+            .map(ShardNumber)
     }
 
     /// Explains why a shard has no address, with the host names that the user has to check.
-    pub(crate) fn why_no_address(&self, shard: usize) -> String {
+    pub(crate) fn why_no_address(&self, shard: ShardNumber) -> String {
         let state = self.state.lock();
         let mut names: Vec<&str> = state
             .targets
-            .get(shard)
+            .get(shard.0)
             .into_iter()
             .flatten()
             .map(|target| target.authority.as_str())
@@ -219,7 +221,7 @@ impl Leaves {
     }
 
     /// The shards for which the last call to every leaf has failed, with these leaves.
-    pub(crate) fn failing_shards(&self) -> Vec<(usize, Vec<Arc<Peer>>)> {
+    pub(crate) fn failing_shards(&self) -> Vec<(ShardNumber, Vec<Arc<Peer>>)> {
         let state = self.state.lock();
         let mut failing = Vec::new();
         for (shard, endpoints) in state.balancer.shards.iter().enumerate() {
@@ -227,7 +229,7 @@ impl Leaves {
                 let peers = endpoints
                     .iter()
                     .map(|&index| Arc::clone(&state.peers[index.0]));
-                failing.push((shard, peers.collect()));
+                failing.push((ShardNumber(shard), peers.collect()));
             }
         }
         failing
@@ -294,9 +296,9 @@ async fn follow(leaves: Weak<Leaves>, name: Arc<Name>) {
 
 impl State {
     /// The host names of the replicas of a shard.
-    fn names_of(&self, shard: usize) -> impl Iterator<Item = &Arc<Name>> {
+    fn names_of(&self, shard: ShardNumber) -> impl Iterator<Item = &Arc<Name>> {
         self.targets
-            .get(shard)
+            .get(shard.0)
             .into_iter()
             .flatten()
             .filter_map(|target| self.names.get(&target.authority))

@@ -14,6 +14,7 @@ use gathering::balance::{CallResult, EndpointId};
 use gathering::gather::{Outcome, Repetition};
 use gathering::policy::{Coverage, Status};
 use gathering::record::{Bodies, ClientRequest, Record, check_json, envelope, envelope_bytes};
+use gathering::shard::ShardNumber;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
@@ -34,6 +35,8 @@ const UNSIZED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Highest number of replicas of the merge container that get the responses to a request.
 const CALLS_MAX: usize = 2;
+/// The replicas of a merge container are balanced like those of a route with one shard.
+const ONLY_SHARD: ShardNumber = ShardNumber(0);
 
 /// The merge container has not processed a request if it responds with one of these statuses.
 const RETRIED: [StatusCode; 2] = [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE];
@@ -237,13 +240,14 @@ pub(crate) async fn merge(
     memory: &Arc<RequestMemory>,
 ) -> anyhow::Result<Response<Body>> {
     let time_left = || end.saturating_duration_since(Instant::now());
-    container.first_lookups(&[0], time_left()).await;
+    container.first_lookups(&[ONLY_SHARD], time_left()).await;
 
     let unsent_body = Mutex::new(body());
     let mut calls = 0;
     let mut tried = Vec::new();
     let mut last_error = None;
-    while let Some(endpoint) = container.with(|balancer| balancer.choose(0, &tried, now())) {
+    while let Some(endpoint) = container.with(|balancer| balancer.choose(ONLY_SHARD, &tried, now()))
+    {
         tried.push(endpoint);
         let mut call = OpenCall {
             container,
@@ -262,7 +266,7 @@ pub(crate) async fn merge(
             request
         };
 
-        let connect_within = if container.may_have_other(0, &tried) {
+        let connect_within = if container.may_have_other(ONLY_SHARD, &tried) {
             short_timeout(time_left())
         } else {
             CONNECT_TIMEOUT
@@ -272,12 +276,12 @@ pub(crate) async fn merge(
         calls += usize::from(!matches!(sent, Err((Outcome::NotSent, _))));
         let is_processed = |(response, _): &(Response<_>, _)| !RETRIED.contains(&response.status());
         if !sent.as_ref().is_ok_and(is_processed) {
-            let looking_up = container.look_up_after_failure(0, &tried, time_left());
+            let looking_up = container.look_up_after_failure(ONLY_SHARD, &tried, time_left());
             looking_up.await;
         }
 
         let is_failure = |status: StatusCode| {
-            let is_retried = RETRIED.contains(&status) && container.has_other(0, &tried);
+            let is_retried = RETRIED.contains(&status) && container.has_other(ONLY_SHARD, &tried);
             is_retried || status.is_informational()
         };
         last_error = Some(match sent {
@@ -305,7 +309,7 @@ pub(crate) async fn merge(
         }
     }
     Err(last_error.unwrap_or_else(|| {
-        let reason = container.why_no_address(0);
+        let reason = container.why_no_address(ONLY_SHARD);
         anyhow!("no address is known for the merge container: {reason}")
     }))
 }

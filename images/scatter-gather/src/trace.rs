@@ -101,8 +101,8 @@ impl Ids {
     }
 
     pub(crate) fn span(&self) -> SpanId {
-SpanId(self.draw())
-}
+        SpanId(self.draw())
+    }
 
     /// Returns the next id, using splitmix64 (Steele, Lea and Flood, 2014).
     fn draw(&self) -> u64 {
@@ -116,9 +116,9 @@ SpanId(self.draw())
 // === impl SpanId ===
 
 impl fmt::Display for SpanId {
-fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-write!(f, "{:016x}", self.0)
-}
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
 }
 
 // === impl Context ===

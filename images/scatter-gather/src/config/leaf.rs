@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::anyhow;
 use axum::http::HeaderName;
 use gathering::json::Pointer;
+use gathering::shard::ShardNumber;
 use management::ConfigError;
 use management::settings::values::{Deferred, FilePath, Number, OneOrList};
 use management::settings::{Field, scalar};
@@ -203,7 +204,7 @@ fn targets_of_all_shards(
 
     let shards = shards.unwrap_or(1);
     let mut targets = Vec::with_capacity(shards);
-    for shard in 0..shards {
+    for shard in ShardNumber::all(shards) {
         let mut shard_targets = Vec::new();
         for (url, template) in urls.iter().zip(&templates) {
             for replica in 0..replicas {
@@ -241,7 +242,7 @@ fn targets_by_shard(
         ));
     }
     let mut targets = Vec::with_capacity(shards);
-    for (shard, item) in items.iter().enumerate() {
+    for (shard, item) in ShardNumber::all(shards).zip(items) {
         let urls = one_or_more(item)?;
         if urls.is_empty() {
             return Err(item.unexpected("an empty list of URLs", URL));

@@ -9,6 +9,7 @@ use gathering::json::Pointer;
 use gathering::merge::builtin::Builtin;
 use gathering::merge::nested::EqualLists;
 use gathering::policy::{Policy, Quorum};
+use gathering::shard::ShardNumber;
 use management::ConfigError;
 use management::settings::values::{Bytes, Deferred, Number, OneOrList, Time};
 use management::settings::{Expected, Field, scalar, words};
@@ -238,7 +239,7 @@ impl Route {
         let mut required = Vec::new();
         if let Some(list) = keys.required {
             for shard in list.field(field).items()? {
-                required.push(shard.number(0..=shards - 1)?);
+                required.push(ShardNumber(shard.number(0..=shards - 1)?));
             }
         }
         field.finish()?;

@@ -8,11 +8,11 @@ use std::net::SocketAddrV6;
 
 use axum::http::Uri;
 use axum::http::uri::PathAndQuery;
+use gathering::shard::ShardNumber;
 use management::settings::Expected;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio_rustls::rustls::pki_types::{InvalidDnsNameError, ServerName};
-use gathering::shard::ShardNumber;
 
 /// Describes a valid URL, for error messages.
 pub(super) const URL: &str = "a URL such as http://leaf:8000/search or https://leaf/";

@@ -3,8 +3,10 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use gathering::latency::micros;
 use gathering::policy::Status;
 use gathering::record::Record;
+use gathering::shard::ShardNumber;
 use management::Latency;
 use management::facts::Level;
 
@@ -123,7 +125,7 @@ impl Counters {
         let mut latencies = Vec::with_capacity(records.len());
         let has_miss = records.iter().any(|record| miss(record).is_some());
         for record in records {
-            let shard = &self.shards[record.shard];
+            let shard = &self.shards[record.shard.0];
             let has_responded = record.status == Status::Ok;
             if has_responded || has_miss {
                 shard.is_confirmed.store(has_responded, Relaxed);
@@ -134,16 +136,15 @@ impl Counters {
                 self.statuses[record.status as usize].fetch_add(1, Relaxed);
             }
             if record.attempts > 0 && record.status != Status::Skipped {
-                self.leaf_latency
-                    .observe(Duration::from_micros(record.took_us));
+                self.leaf_latency.observe(record.took);
             }
             if has_responded {
                 shard.responses.fetch_add(1, Relaxed);
-                shard.took_us.fetch_add(record.took_us, Relaxed);
+                shard.took_us.fetch_add(micros(record.took), Relaxed);
                 let omitted_bytes: usize = record.omitted.iter().map(|list| list.bytes).sum();
                 self.bytes
                     .fetch_add((record.body.len() + omitted_bytes) as u64, Relaxed);
-                latencies.push((record.took_us, record.shard));
+                latencies.push((record.took, record.shard));
             } else if let Some(kind) = miss(record) {
                 shard.count_miss(kind, record, timeout_level);
             }
@@ -152,16 +153,16 @@ impl Counters {
     }
 
     /// Counts the shard that was the last one to respond, and its delay behind the median shard.
-    fn count_slowest(&self, mut latencies: Vec<(u64, usize)>) {
-        let Some(&(slowest_us, slowest)) = latencies.iter().max() else {
+    fn count_slowest(&self, mut latencies: Vec<(Duration, ShardNumber)>) {
+        let Some(&(longest, slowest)) = latencies.iter().max() else {
             return;
         };
         // With two shards, the median is the faster one, so that the slower one has a delay.
         let middle = (latencies.len() - 1) / 2;
-        let (_, &mut (median_us, _), _) = latencies.select_nth_unstable(middle);
+        let (_, &mut (median, _), _) = latencies.select_nth_unstable(middle);
 
-        let shard = &self.shards[slowest];
+        let shard = &self.shards[slowest.0];
         shard.last.fetch_add(1, Relaxed);
-        shard.excess_us.fetch_add(slowest_us - median_us, Relaxed);
+        shard.excess_us.fetch_add(micros(longest - median), Relaxed);
     }
 }

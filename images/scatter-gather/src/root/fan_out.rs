@@ -11,17 +11,17 @@ use futures_util::StreamExt;
 use futures_util::future::{AbortHandle, Abortable};
 use futures_util::stream::FuturesUnordered;
 use gathering::balance::{Balancer, Kind};
-use gathering::gather::{Gather, Outcome, Start, Step};
-use gathering::latency::micros;
+use gathering::gather::{CallId, Gather, Outcome, Start, Step};
 use gathering::merge::builtin::Builtin;
 use gathering::policy::{Coverage, Status, Verdict};
 use gathering::record::Record;
+use gathering::shard::ShardNumber;
 use timestamps::MonotonicUs;
 use tokio::sync::Semaphore;
 
 use super::Root;
 use super::leaf_call::Caller;
-use super::leaf_request::{CallId, Plan};
+use super::leaf_request::Plan;
 use super::reductions::Reductions;
 use crate::config::MergeConfig;
 use crate::leaf::{Limits, PERMIT_BYTES, Reply};
@@ -111,16 +111,15 @@ impl Root {
             let progress = request.progress();
             for step in request.gather.take_steps() {
                 match step {
-                    Step::Call(index, attempt) => {
+                    Step::Call(id) => {
                         let (abort, registration) = AbortHandle::new_pair();
-                        request.aborts[index].push(abort);
-                        let shard_calls = &request.gather.shards()[index].calls;
+                        request.aborts[id.index].push(abort);
+                        let shard_calls = &request.gather.shards()[id.index].calls;
                         let tried = shard_calls.iter().map(|call| call.endpoint).collect();
-                        let id = CallId { index, attempt };
-                        let calling = caller.call(id, shard_calls[attempt], tried);
+                        let calling = caller.call(id, shard_calls[id.attempt], tried);
                         calls.push(Abortable::new(calling, registration));
                     }
-                    Step::Cancel(index, attempt) => request.aborts[index][attempt].abort(),
+                    Step::Cancel(id) => request.aborts[id.index][id.attempt].abort(),
                 }
             }
 
@@ -193,7 +192,7 @@ impl<'a> OpenRequest<'a> {
         let merge = &plan.served.route.merge;
         gather.set_lacks_content(matches!(merge, MergeConfig::Builtin(Builtin::First)));
 
-        let record = |&shard: &usize| Record {
+        let record = |&shard: &ShardNumber| Record {
             shard,
             ..Record::default()
         };
@@ -240,11 +239,11 @@ impl<'a> OpenRequest<'a> {
         self.with(|gather, balancer, now| {
             // Kinds serve only to compare replicas.
             let shard = &gather.shards()[id.index];
-            if is_success && balancer.shards[shard.number].len() > 1 {
+            if is_success && balancer.shards[shard.number.0].len() > 1 {
                 let kind = Kind::of(&record.kind, &record.body, record.json);
                 balancer.add_kind(shard.calls[id.attempt].endpoint, kind);
             }
-            gather.call_ended(id.index, id.attempt, outcome, balancer, now);
+            gather.call_ended(id, outcome, balancer, now);
         });
         if !was_pending {
             return;
@@ -255,7 +254,7 @@ impl<'a> OpenRequest<'a> {
             shard: shard.number,
             status: shard.status,
             partial: outcome == Outcome::Ok { partial: true },
-            took_us: micros(self.root.now().since(shard.calls[0].begun)),
+            took: self.root.now().since(shard.calls[0].begun),
             attempts: shard.calls.len(),
             hedged: shard.calls[id.attempt].hedged,
             ..record
@@ -326,9 +325,11 @@ impl<'a> OpenRequest<'a> {
             let begun = shard.calls.first().map_or(now, |call| call.begun);
             record.status = shard.status;
             record.attempts = shard.calls.len();
-            record.took_us = micros(now.since(begun));
+            record.took = now.since(begun);
             record.error = match shard.status {
-                Status::Timeout => Some(format!("no response within {} ms", record.took_us / 1000)),
+                Status::Timeout => {
+                    Some(format!("no response within {} ms", record.took.as_millis()))
+                }
                 Status::Rejected => {
                     let reason = self.plan.served.leaves.why_no_address(shard.number);
                     Some(format!(

@@ -6,9 +6,8 @@ use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, Method, Uri, header};
 use gathering::balance::EndpointId;
-use gathering::gather::{Call, Outcome};
+use gathering::gather::{Call, CallId, Outcome};
 use gathering::json::{Pointer, is_truthy};
-use gathering::latency::micros;
 use gathering::media::is_json_lines;
 use gathering::merge::builtin::Builtin;
 use reqwest::Url;
@@ -16,7 +15,7 @@ use serde_json::value::RawValue;
 use timestamps::MonotonicUs;
 
 use super::Root;
-use super::leaf_request::{Attempt, CallId, Plan};
+use super::leaf_request::{Attempt, Plan};
 use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Peer};
 use crate::config::MergeConfig;
 use crate::leaf::{self, Limits, Reply};
@@ -58,7 +57,7 @@ impl Caller<'_> {
             peer: self.plan.served.leaves.peer(call.endpoint),
             id,
             is_hedge: call.hedged,
-            span: self.root.ids.draw(),
+            span: self.root.ids.span(),
             tried,
         };
         let traced_since = self.plan.trace.is_sampled().then(Instant::now);
@@ -151,10 +150,10 @@ impl Caller<'_> {
         connect_within: impl FnOnce() -> ConnectLimits,
     ) -> impl Future<Output = Reply> {
         let plan = self.plan;
-        let time_left_us = micros(self.time_left());
+        let time_left = self.time_left();
         leaf::call(
             &attempt.peer,
-            move || plan.leaf_request(&self.shared_headers, attempt, uri, time_left_us),
+            move || plan.leaf_request(&self.shared_headers, attempt, uri, time_left),
             plan.repetition(),
             connect_within,
             &self.limits,

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
 use gathering::balance::EndpointId;
-use gathering::gather::{Outcome, Repetition};
+use gathering::gather::{CallId, Outcome, Repetition};
 use gathering::merge::builtin::Builtin;
 use gathering::policy::Policy;
 use gathering::query;
 use gathering::record::ClientRequest;
+use gathering::shard::ShardNumber;
 use management::facts::Level;
 
 use super::ServedRoute;
@@ -20,7 +21,7 @@ use crate::client::Peer;
 use crate::config::{MergeConfig, Target};
 use crate::leaf::Reply;
 use crate::memory_budget::{RequestMemory, Reservation};
-use crate::trace::{Attribute, Context, STATUS_CODE, Span};
+use crate::trace::{Attribute, Context, STATUS_CODE, Span, SpanId};
 
 // These headers are the same in all calls for a request.
 const REQUEST_ID: HeaderName = HeaderName::from_static("scatter-request-id");
@@ -47,7 +48,7 @@ pub(super) struct Plan<'a> {
     /// Names of the parameters with which clients choose a page. Empty if the route has no `page`.
     pub(super) page_names: Vec<String>,
     /// Numbers of the shards that are called.
-    pub(super) shards: Vec<usize>,
+    pub(super) shards: Vec<ShardNumber>,
     pub(super) policy: Policy,
     /// One body for each shard, or a single body for all shards.
     pub(super) bodies: Vec<Bytes>,
@@ -62,21 +63,12 @@ pub(super) struct Plan<'a> {
     pub(super) timeout: Duration,
 }
 
-/// One of the calls for a request.
-#[derive(Clone, Copy)]
-pub(super) struct CallId {
-    /// Index of the shard in [`Plan::shards`].
-    pub(super) index: usize,
-    /// How many calls for this shard came before it.
-    pub(super) attempt: usize,
-}
-
 /// A call that is being made.
 pub(super) struct Attempt {
     pub(super) peer: Arc<Peer>,
     pub(super) id: CallId,
     pub(super) is_hedge: bool,
-    pub(super) span: u64,
+    pub(super) span: SpanId,
     /// The endpoints of this call and of the earlier calls for its shard.
     pub(super) tried: Vec<EndpointId>,
 }
@@ -196,7 +188,7 @@ impl Plan<'_> {
         shared_headers: &HeaderMap,
         attempt: &Attempt,
         uri: &Uri,
-        time_left_us: u64,
+        time_left: Duration,
     ) -> Request<Body> {
         let call = attempt.id;
         let body = self.bodies.get(call.index).or_else(|| self.bodies.first());
@@ -208,12 +200,12 @@ impl Plan<'_> {
 
         let shard = self.shards[call.index];
         let headers = request.headers_mut();
-        let shard_headers = &self.served.shard_headers[shard];
+        let shard_headers = &self.served.shard_headers[shard.0];
         headers.insert(SHARD, shard_headers.shard.clone());
         if call.attempt > 0 {
             headers.insert(ATTEMPT, call.attempt.into());
         }
-        headers.insert(TIMEOUT, (time_left_us / 1000).into());
+        headers.insert(TIMEOUT, (time_left.as_millis() as u64).into());
         if let Some(parent) = self.trace.header(attempt.span) {
             headers.insert(TRACE_PARENT, parent);
         }
@@ -233,7 +225,7 @@ impl Plan<'_> {
         let Attempt { id, peer, span, .. } = attempt;
         let shard = self.shards[id.index];
         let mut attributes = vec![
-            ("scatter.shard", Attribute::Number(shard as u64)),
+            ("scatter.shard", Attribute::Number(shard.0 as u64)),
             ("scatter.attempt", Attribute::Number(id.attempt as u64)),
             ("server.address", Attribute::Text(peer.address.to_string())),
         ];

@@ -263,9 +263,9 @@ impl<'s> Summary<'s> {
 fn server_timing(gathering: Duration, merging: Duration, records: &[Record]) -> String {
     let mut timing = format!("gather;dur={:.1}", gathering.as_secs_f64() * 1e3);
     let responded = records.iter().filter(|record| record.status == Status::Ok);
-    if let Some(slowest) = responded.max_by_key(|record| record.took_us) {
+    if let Some(slowest) = responded.max_by_key(|record| record.took) {
         let shard = slowest.shard;
-        let millis = slowest.took_us as f64 / 1e3;
+        let millis = slowest.took.as_micros() as f64 / 1e3;
         timing.push_str(&format!(", last;desc=\"shard {shard}\";dur={millis:.1}"));
     }
     timing.push_str(&format!(", merge;dur={:.1}", merging.as_secs_f64() * 1e3));

@@ -9,6 +9,7 @@ use gathering::fields;
 use gathering::merge::builtin::Builtin;
 use gathering::policy::{Policy, Quorum};
 use gathering::record::ClientRequest;
+use gathering::shard::ShardNumber;
 
 use super::error_response::{ErrorCode, ErrorResponse};
 use super::leaf_request::Plan;
@@ -62,7 +63,7 @@ pub(super) async fn check<'a>(
     let shards = wanted_shards(route, header("scatter-only"))?;
     let policy = wanted_policy(route, header("scatter-policy"))?;
     let path = header("scatter-path");
-    fields::path(path, 0, 1).map_err(|error| {
+    fields::path(path, ShardNumber(0), 1).map_err(|error| {
         ErrorResponse::new(
             StatusCode::LOOP_DETECTED,
             ErrorCode::Loop,
@@ -134,9 +135,9 @@ pub(super) async fn check<'a>(
 }
 
 /// The shards that a client wants, by the value of its header `Scatter-Only`.
-fn wanted_shards(route: &Route, only: Option<&str>) -> Result<Vec<usize>, ErrorResponse> {
+fn wanted_shards(route: &Route, only: Option<&str>) -> Result<Vec<ShardNumber>, ErrorResponse> {
     let Some(only) = only else {
-        return Ok((0..route.shards).collect());
+        return Ok(ShardNumber::all(route.shards).collect());
     };
     let shards = fields::only(only, route.shards)?;
     let mut required = route.policy.required.iter();

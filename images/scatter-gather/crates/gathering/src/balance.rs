@@ -21,6 +21,7 @@ use timestamps::MonotonicUs;
 
 use crate::hedge::Hedging;
 use crate::latency::micros;
+use crate::shard::ShardNumber;
 use kinds::Kinds;
 
 pub use kinds::Kind;
@@ -120,11 +121,11 @@ impl Balancer {
     /// Chooses a replica of a shard that is not in `tried`, and counts a call to it as in progress.
     pub fn choose(
         &mut self,
-        shard: usize,
+        shard: ShardNumber,
         tried: &[EndpointId],
         now: MonotonicUs,
     ) -> Option<EndpointId> {
-        let replicas = self.shards.get(shard)?;
+        let replicas = self.shards.get(shard.0)?;
         if let ([only], []) = (&replicas[..], tried) {
             self.endpoints[*only].in_flight += 1;
             return Some(*only);
@@ -201,10 +202,15 @@ impl Balancer {
     /// Whether another replica of the shard has at most `load_share` times as many calls in progress as `endpoint`.
     /// Otherwise, a second call would not be faster, and would delay the calls of other requests.
     #[must_use]
-    pub(crate) fn has_lighter(&self, shard: usize, endpoint: EndpointId, load_share: f64) -> bool {
+    pub(crate) fn has_lighter(
+        &self,
+        shard: ShardNumber,
+        endpoint: EndpointId,
+        load_share: f64,
+    ) -> bool {
         let load = |endpoint: EndpointId| f64::from(self.endpoints[endpoint].in_flight);
         let load_max = load_share * load(endpoint);
-        self.shards[shard]
+        self.shards[shard.0]
             .iter()
             .any(|&replica| replica != endpoint && load(replica) <= load_max)
     }
@@ -220,8 +226,8 @@ impl Balancer {
     /// of a client does not show that. The fastest replica sets the usual latency, because a single slow response
     /// raises the average of a leaf, and a frozen leaf sends no response that lowers it.
     #[must_use]
-    pub(crate) fn is_frozen(&self, shard: usize, waited: Duration) -> bool {
-        let known_us = self.shards[shard]
+    pub(crate) fn is_frozen(&self, shard: ShardNumber, waited: Duration) -> bool {
+        let known_us = self.shards[shard.0]
             .iter()
             .map(|&replica| self.endpoints[replica].latency_us)
             .filter(|&latency_us| latency_us > 0.0);
@@ -363,6 +369,7 @@ mod tests {
     use super::*;
     use crate::hedge::HedgeConfig;
 
+    const SHARD: ShardNumber = ShardNumber(0);
     const FIRST: EndpointId = EndpointId(0);
     const SECOND: EndpointId = EndpointId(1);
 
@@ -384,17 +391,17 @@ mod tests {
     #[test]
     fn the_replica_with_fewer_calls_is_chosen_and_none_twice() {
         let mut balancer = balancer(2);
-        let first = balancer.choose(0, &[], at(0)).unwrap();
-        let second = balancer.choose(0, &[], at(0)).unwrap();
+        let first = balancer.choose(SHARD, &[], at(0)).unwrap();
+        let second = balancer.choose(SHARD, &[], at(0)).unwrap();
         assert_ne!(first, second);
-        assert_eq!(balancer.choose(0, &[first], at(0)), Some(second));
-        assert_eq!(balancer.choose(0, &[FIRST, SECOND], at(0)), None);
+        assert_eq!(balancer.choose(SHARD, &[first], at(0)), Some(second));
+        assert_eq!(balancer.choose(SHARD, &[FIRST, SECOND], at(0)), None);
     }
 
     /// Makes six calls and returns how many of them went to the first leaf.
     fn calls_to_first(balancer: &mut Balancer, now: MonotonicUs) -> usize {
         let chosen: Vec<EndpointId> = (0..6)
-            .filter_map(|_| balancer.choose(0, &[], now))
+            .filter_map(|_| balancer.choose(SHARD, &[], now))
             .collect();
         for &endpoint in &chosen {
             balancer.end(endpoint, CallResult::Cancelled, us(0), now);
@@ -413,7 +420,7 @@ mod tests {
         assert_eq!(calls_to_first(&mut balancer, at(100) + PAUSES.pause(0)), 1);
 
         // A paused leaf is called if there is no other replica.
-        assert_eq!(balancer.choose(0, &[SECOND], at(200)), Some(FIRST));
+        assert_eq!(balancer.choose(SHARD, &[SECOND], at(200)), Some(FIRST));
         balancer.end(FIRST, CallResult::Responded, us(10), at(300));
         assert!(balancer.endpoints[0].is_available(at(300)));
     }
@@ -428,7 +435,7 @@ mod tests {
         let mut calls = vec![0; balancer.endpoints.len()];
         let mut open = VecDeque::new();
         for _ in 0..1000 {
-            match balancer.choose(0, &[], at(0)).unwrap() {
+            match balancer.choose(SHARD, &[], at(0)).unwrap() {
                 FIRST => {
                     balancer.end(FIRST, result(calls[0]), us(10), at(0));
                     calls[0] += 1;
@@ -474,7 +481,7 @@ mod tests {
         let mut balancer = balancer(replicas);
         let mut calls = 0;
         for call in 0..1000 {
-            let leaf = balancer.choose(0, &[], at(0)).unwrap();
+            let leaf = balancer.choose(SHARD, &[], at(0)).unwrap();
             let took_us = if leaf == FIRST { 10 } else { 30_000 };
             balancer.add_kind(leaf, kind(leaf.0, call));
             balancer.end(leaf, CallResult::Responded, us(took_us), at(0));
@@ -517,7 +524,7 @@ mod tests {
         balancer.end(FIRST, CallResult::Responded, us(1_000_000), at(0));
         let mut calls = [0; 2];
         for _ in 0..300 {
-            let leaf = balancer.choose(0, &[], at(0)).unwrap();
+            let leaf = balancer.choose(SHARD, &[], at(0)).unwrap();
             balancer.end(
                 leaf,
                 CallResult::Responded,
@@ -533,9 +540,9 @@ mod tests {
     fn one_slow_response_does_not_hide_that_a_leaf_is_frozen() {
         let mut balancer = balancer(2);
         balancer.end(FIRST, CallResult::Responded, us(800_000), at(0));
-        assert!(!balancer.is_frozen(0, us(900_000)));
+        assert!(!balancer.is_frozen(SHARD, us(900_000)));
         balancer.end(SECOND, CallResult::Responded, us(5_000), at(0));
-        assert!(balancer.is_frozen(0, us(900_000)));
+        assert!(balancer.is_frozen(SHARD, us(900_000)));
     }
 
     #[test]

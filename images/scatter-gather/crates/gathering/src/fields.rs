@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::shard::ShardNumber;
+
 /// Highest number of scatter-gather processes that a request may pass through. A longer path is probably a loop.
 const DEPTH_MAX: usize = 4;
 
@@ -14,7 +16,7 @@ pub struct InvalidHeader(String);
 ///
 /// # Errors
 /// The value is invalid. The error describes what is expected.
-pub fn only(text: &str, shards: usize) -> Result<Vec<usize>, InvalidHeader> {
+pub fn only(text: &str, shards: usize) -> Result<Vec<ShardNumber>, InvalidHeader> {
     let mut is_wanted = vec![false; shards];
     for part in text.split(',').map(str::trim) {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
@@ -31,7 +33,9 @@ pub fn only(text: &str, shards: usize) -> Result<Vec<usize>, InvalidHeader> {
             }
         }
     }
-    Ok((0..shards).filter(|&shard| is_wanted[shard]).collect())
+    Ok(ShardNumber::all(shards)
+        .filter(|shard| is_wanted[shard.0])
+        .collect())
 }
 
 /// Reads `Scatter-Policy`, the share of shards that is enough for a client: `min=0.9`.
@@ -55,7 +59,11 @@ pub fn min_fraction(text: &str) -> Result<f64, InvalidHeader> {
 ///
 /// # Errors
 /// The request has passed through too many roots.
-pub fn path(received: Option<&str>, shard: usize, shards: usize) -> Result<String, InvalidHeader> {
+pub fn path(
+    received: Option<&str>,
+    shard: ShardNumber,
+    shards: usize,
+) -> Result<String, InvalidHeader> {
     let received = received.unwrap_or_default().trim();
     if received.is_empty() {
         return Ok(format!("{shard}/{shards}"));
@@ -132,7 +140,7 @@ mod tests {
 
     #[test]
     fn shards_are_read_as_numbers_and_ranges() {
-        assert_eq!(only("0, 3-4,3", 6), Ok(vec![0, 3, 4]));
+        assert_eq!(only("0, 3-4,3", 6), Ok([0, 3, 4].map(ShardNumber).to_vec()));
         for invalid in ["", "6", "4-3", "a", "1-", "-1", "99999999999999999999"] {
             assert!(only(invalid, 6).is_err(), "{invalid}");
         }
@@ -147,8 +155,11 @@ mod tests {
 
     #[test]
     fn a_path_grows_until_it_is_probably_a_loop() {
-        assert_eq!(path(Some("3/8,1/4"), 0, 2).as_deref(), Ok("3/8,1/4,0/2"));
-        assert!(path(Some("1/2,1/2,1/2,1/2"), 0, 2).is_err());
+        assert_eq!(
+            path(Some("3/8,1/4"), ShardNumber(0), 2).as_deref(),
+            Ok("3/8,1/4,0/2")
+        );
+        assert!(path(Some("1/2,1/2,1/2,1/2"), ShardNumber(0), 2).is_err());
     }
 
     #[test]

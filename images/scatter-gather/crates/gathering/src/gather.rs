@@ -11,6 +11,7 @@ use timestamps::MonotonicUs;
 use crate::balance::{Balancer, CallResult, EndpointId};
 use crate::latency::micros;
 use crate::policy::{Coverage, Policy, Quorum, Status, Verdict};
+use crate::shard::ShardNumber;
 
 #[cfg(test)]
 mod chaos;
@@ -72,7 +73,7 @@ enum Purpose {
 #[derive(Debug, Default)]
 pub struct Shard {
     /// Number of the shard in its route.
-    pub number: usize,
+    pub number: ShardNumber,
     /// Whether the shard has responded, and how.
     pub status: Status,
     /// The calls for this shard, the first one first.
@@ -100,14 +101,22 @@ pub struct Call {
     hedge_delay_from: MonotonicUs,
 }
 
-/// An instruction for the caller: the index of the shard in the request, and the index of the call in
-/// [`Shard::calls`].
+/// Identifies one of the calls for a request.
+#[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct CallId {
+    /// Index of the shard in [`Gather::shards`].
+    pub index: usize,
+    /// How many calls for this shard came before, which is the index in [`Shard::calls`].
+    pub attempt: usize,
+}
+
+/// An instruction for the caller.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Step {
     /// Make this call.
-    Call(usize, usize),
+    Call(CallId),
     /// Abort this call, because its response is not needed.
-    Cancel(usize, usize),
+    Cancel(CallId),
 }
 
 /// The result of a call to a leaf.
@@ -138,7 +147,7 @@ impl Gather {
     /// A request to these shards of a route.
     #[must_use]
     pub fn new(
-        shards: impl IntoIterator<Item = usize>,
+        shards: impl IntoIterator<Item = ShardNumber>,
         policy: Policy,
         repetition: Repetition,
         start: Start,
@@ -221,7 +230,8 @@ impl Gather {
         let Some(endpoint) = balancer.choose(shard.number, &tried, now) else {
             return false;
         };
-        self.steps.push(Step::Call(index, shard.calls.len()));
+        let attempt = shard.calls.len();
+        self.steps.push(Step::Call(CallId { index, attempt }));
         shard.calls.push(Call {
             endpoint,
             hedged: purpose == Purpose::Hedge,
@@ -235,8 +245,7 @@ impl Gather {
     /// Reports that a call has ended. The report is ignored if the call was cancelled before.
     pub fn call_ended(
         &mut self,
-        index: usize,
-        attempt: usize,
+        CallId { index, attempt }: CallId,
         outcome: Outcome,
         balancer: &mut Balancer,
         now: MonotonicUs,
@@ -356,7 +365,7 @@ impl Gather {
             if !call.hedged && !is_frozen {
                 balancer.hedging.record(took, now);
             }
-            self.steps.push(Step::Cancel(index, attempt));
+            self.steps.push(Step::Cancel(CallId { index, attempt }));
         }
     }
 
@@ -494,7 +503,7 @@ impl Shard {
     fn has_uncalled_replica(&self, balancer: &Balancer) -> bool {
         let was_called =
             |&replica: &EndpointId| self.calls.iter().any(|call| call.endpoint == replica);
-        !balancer.shards[self.number].iter().all(was_called)
+        !balancer.shards[self.number.0].iter().all(was_called)
     }
 
     /// When a hedge for this shard is considered. `None` if the shard gets no hedge: only a single open call is

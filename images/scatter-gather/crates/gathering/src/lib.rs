@@ -21,6 +21,7 @@ pub mod hedge;
 pub mod latency;
 pub mod omitted;
 pub mod policy;
+pub mod shard;
 
 pub mod fields;
 pub mod media;

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::Serialize;
 
+use crate::shard::ShardNumber;
+
 /// The state of a shard within one request.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -52,7 +54,7 @@ pub struct Policy {
     /// How many shards must respond.
     pub needs: Quorum,
     /// Numbers of the shards that must respond in any case.
-    pub required: Vec<usize>,
+    pub required: Vec<ShardNumber>,
 }
 
 /// How many shards must respond.
@@ -167,7 +169,7 @@ impl fmt::Display for Coverage {
 impl Policy {
     /// Judges the responses that have arrived. `status` returns the status of a shard by its number.
     #[must_use]
-    pub fn judge(&self, coverage: &Coverage, status: impl Fn(usize) -> Status) -> Verdict {
+    pub fn judge(&self, coverage: &Coverage, status: impl Fn(ShardNumber) -> Status) -> Verdict {
         let ok = coverage.count(Status::Ok);
         let pending = coverage.count(Status::Pending);
         let needed = match self.needs {
@@ -267,9 +269,10 @@ mod tests {
                 .iter()
                 .filter(|it| **it != Pending)
                 .for_each(|status| coverage.settle(*status));
+            let required = required.into_iter().map(ShardNumber).collect();
             let policy = Policy { needs, required };
             assert_eq!(
-                policy.judge(&coverage, |at| statuses[at]),
+                policy.judge(&coverage, |shard| statuses[shard.0]),
                 expected,
                 "{policy:?} {statuses:?}"
             );

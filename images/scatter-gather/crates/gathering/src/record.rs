@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,9 +11,11 @@ use http::{HeaderMap, Method};
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
+use crate::latency::micros;
 use crate::media;
 use crate::omitted::Omitted;
 use crate::policy::{Coverage, Status};
+use crate::shard::ShardNumber;
 
 /// JSON may be nested this deep. Many JSON parsers refuse deeper documents.
 const DEPTH_MAX: usize = 128;
@@ -23,7 +26,7 @@ const METADATA_BYTES: usize = 256;
 #[derive(Clone, Debug, Default)]
 pub struct Record {
     /// Number of the shard in its route.
-    pub shard: usize,
+    pub shard: ShardNumber,
     /// Whether the shard has responded, or why not.
     pub status: Status,
     /// HTTP status of the response, if the leaf responded.
@@ -38,8 +41,8 @@ pub struct Record {
     pub json: bool,
     /// Whether the leaf has marked its response as partial.
     pub partial: bool,
-    /// Time from the first call for this shard to the response, in microseconds.
-    pub took_us: u64,
+    /// Time from the first call for this shard to the response.
+    pub took: Duration,
     /// Number of calls for this shard.
     pub attempts: usize,
     /// Whether the response comes from a hedge, a second call that was sent because the first one was slow.
@@ -94,7 +97,7 @@ pub enum JsonError {
 /// A [`Record`] as it is written to JSON.
 #[derive(Serialize)]
 struct RecordJson<'a> {
-    shard: usize,
+    shard: ShardNumber,
     status: Status,
     #[serde(skip_serializing_if = "Option::is_none")]
     http: Option<u16>,
@@ -191,7 +194,7 @@ impl Record {
             kind: &self.kind,
             body: has_body.then(|| content(&self.body, self.json)),
             partial: self.partial,
-            ms: (self.took_us as f64 / 100.0).round() / 10.0,
+            ms: (micros(self.took) as f64 / 100.0).round() / 10.0,
             attempts: self.attempts,
             hedged: self.hedged,
             endpoint: self.endpoint,

@@ -15,8 +15,8 @@ const REQUESTS: usize = 30;
 /// A request in progress.
 struct Request {
     gather: Gather,
-    /// Calls that have not ended, each as in [`Step::Call`].
-    calls: BTreeSet<(usize, usize)>,
+    /// Calls that have not ended.
+    calls: BTreeSet<CallId>,
     begun: MonotonicUs,
 }
 
@@ -27,7 +27,7 @@ fn random_policy(shards: usize, rng: &mut Rng) -> Policy {
         2 => Quorum::First(1 + rng.below(shards)),
         _ => Quorum::BestEffort,
     };
-    let required = (0..shards).filter(|_| rng.one_in(8)).collect();
+    let required = ShardNumber::all(shards).filter(|_| rng.one_in(8)).collect();
     Policy { needs, required }
 }
 
@@ -59,7 +59,13 @@ impl Request {
             Start::AllShards
         };
         let deadline = now + TIMEOUT;
-        let mut gather = Gather::new(0..shards, policy, repetition, start, deadline);
+        let mut gather = Gather::new(
+            ShardNumber::all(shards),
+            policy,
+            repetition,
+            start,
+            deadline,
+        );
         gather.begin(balancer, now);
         Self {
             gather,
@@ -73,11 +79,11 @@ impl Request {
         let result = self.gather.finish(balancer, now);
         for step in self.gather.take_steps() {
             match step {
-                Step::Call(index, attempt) => {
-                    self.check_call(index, attempt);
-                    assert!(self.calls.insert((index, attempt)));
+                Step::Call(call) => {
+                    self.check_call(call);
+                    assert!(self.calls.insert(call));
                 }
-                Step::Cancel(index, attempt) => assert!(self.calls.remove(&(index, attempt))),
+                Step::Cancel(call) => assert!(self.calls.remove(&call)),
             }
         }
         match result {
@@ -92,7 +98,7 @@ impl Request {
     }
 
     /// No leaf is called twice for the same shard.
-    fn check_call(&self, index: usize, attempt: usize) {
+    fn check_call(&self, CallId { index, attempt }: CallId) {
         let calls = &self.gather.shards()[index].calls;
         let endpoint = calls[attempt].endpoint;
         let is_repeated = calls[..attempt]
@@ -122,7 +128,7 @@ impl Request {
             assert!(!coverage.is_degraded() || coverage.partial > 0);
         }
         for &shard in &policy.required {
-            assert_eq!(shards[shard].status, Status::Ok);
+            assert_eq!(shards[shard.0].status, Status::Ok);
         }
     }
 }
@@ -180,12 +186,12 @@ fn run(seed: u64) {
         }
 
         // Or a call ends.
-        let calls: Vec<(usize, usize)> = request.calls.iter().copied().collect();
-        let (index, attempt) = calls[rng.below(calls.len())];
-        request.calls.remove(&(index, attempt));
+        let calls: Vec<CallId> = request.calls.iter().copied().collect();
+        let call = calls[rng.below(calls.len())];
+        request.calls.remove(&call);
         let outcome = random_outcome(&mut rng);
         let gather = &mut request.gather;
-        gather.call_ended(index, attempt, outcome, &mut balancer, now);
+        gather.call_ended(call, outcome, &mut balancer, now);
         if request.proceed(&mut balancer, now) {
             open.remove(at);
         }

@@ -62,14 +62,14 @@ enum Event {
     Wake(usize),
 }
 
-/// The number of a request, the index of a shard in it, and the index of a call for that shard.
-type CallId = (usize, usize, usize);
+/// The number of a request, and one of its calls.
+type FleetCall = (usize, CallId);
 
 #[derive(Default)]
 struct Leaf {
-    waiting: VecDeque<CallId>,
+    waiting: VecDeque<FleetCall>,
     /// Calls that the leaf works on, each with the value of `begun` for it.
-    working: BTreeMap<u64, CallId>,
+    working: BTreeMap<u64, FleetCall>,
     /// Number of calls that the leaf has begun to work on.
     begun: u64,
     stalled_until: MonotonicUs,
@@ -188,11 +188,11 @@ impl Simulation {
                     self.events.push(Reverse((stalled_until, event)));
                     return None;
                 }
-                let (request, index, attempt) = self.leaves[leaf].working.remove(&work)?;
+                let (request, id) = self.leaves[leaf].working.remove(&work)?;
                 self.work(leaf);
                 let gather = self.requests[request].1.as_mut()?;
                 let outcome = Outcome::Ok { partial: false };
-                gather.call_ended(index, attempt, outcome, &mut self.balancer, now);
+                gather.call_ended(id, outcome, &mut self.balancer, now);
                 Some(request)
             }
             Event::Wake(request) => {
@@ -219,7 +219,7 @@ impl Simulation {
         };
         let deadline = self.now + timeout;
         let mut gather = Gather::new(
-            0..SHARDS,
+            ShardNumber::all(SHARDS),
             Policy::default(),
             Repetition::Safe,
             Start::AllShards,
@@ -257,15 +257,15 @@ impl Simulation {
     }
 
     fn carry_out(&mut self, step: Step, request: usize, gather: &Gather) -> Result<(), BrokenRule> {
-        let (Step::Call(index, attempt) | Step::Cancel(index, attempt)) = step;
-        let calls = &gather.shards()[index].calls;
+        let (Step::Call(id) | Step::Cancel(id)) = step;
+        let calls = &gather.shards()[id.index].calls;
         let endpoint = match self.world.bug {
             Some(Bug::HedgeToTheSame) => calls[0].endpoint,
-            _ => calls[attempt].endpoint,
+            _ => calls[id.attempt].endpoint,
         };
-        let call = (request, index, attempt);
+        let call = (request, id);
         if let Step::Call(..) = step {
-            if attempt > 0 && endpoint == calls[0].endpoint {
+            if id.attempt > 0 && endpoint == calls[0].endpoint {
                 return Err(BrokenRule(
                     "the same leaf was called twice for a shard".to_owned(),
                 ));

@@ -24,6 +24,7 @@ use crate::decimal::{Decimal, average, sum};
 use crate::json::{Pointer, canonical, describe, entries, is_null, members, write_list};
 use crate::policy::Status;
 use crate::record::Record;
+use crate::shard::ShardNumber;
 
 const RESPONSE: &str = "the leaf's response";
 
@@ -155,7 +156,7 @@ impl Builtin {
             let first = records
                 .iter()
                 .filter(is_ok)
-                .min_by_key(|record| (record.body.is_empty(), record.took_us))
+                .min_by_key(|record| (record.body.is_empty(), record.took))
                 .ok_or_else(|| MergeError("no shard has responded".to_owned()))?;
             // An empty body with the type of JSON would be invalid for the client.
             let kind = match first.body.is_empty() {
@@ -353,7 +354,10 @@ fn several(
         let result = RawValue::from_string(merger.combine(documents, records, warnings)?);
         results.push(result.map_err(|error| MergeError(error.to_string()))?);
     }
-    let results: Vec<Document<'_>> = results.iter().map(Box::as_ref).enumerate().collect();
+    // The results are joined as if each came from another shard.
+    let results: Vec<Document<'_>> = ShardNumber::all(results.len())
+        .zip(results.iter().map(Box::as_ref))
+        .collect();
     nest(&results, EqualLists::Once, warnings).map_err(|_| {
         MergeError("two mergers of this route have results at the same place".to_owned())
     })

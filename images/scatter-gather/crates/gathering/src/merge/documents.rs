@@ -6,9 +6,10 @@ use super::error::MergeError;
 use crate::decimal::Decimal;
 use crate::json::{Pointer, describe, entries, is_null};
 use crate::record::Record;
+use crate::shard::ShardNumber;
 
 /// The response of a shard.
-pub(super) type Document<'v> = (usize, &'v RawValue);
+pub(super) type Document<'v> = (ShardNumber, &'v RawValue);
 
 /// Reads a number from a value: [`Decimal::of`], or [`Decimal::of_quoted`] where quotes are allowed.
 type ReadNumber<'v> = fn(&'v RawValue) -> Option<Decimal<'v>>;

@@ -7,11 +7,12 @@ use serde_json::value::RawValue;
 
 use super::documents::Document;
 use crate::json::{members, raw_members};
+use crate::shard::ShardNumber;
 
 /// A member of one shard's object.
 pub(super) struct Member<'v> {
     pub(super) name: Cow<'v, str>,
-    pub(super) shard: usize,
+    pub(super) shard: ShardNumber,
     pub(super) value: &'v RawValue,
 }
 

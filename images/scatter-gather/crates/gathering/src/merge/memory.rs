@@ -14,6 +14,7 @@ use super::ranking::candidates_max;
 use super::topk::TopK;
 use crate::json::{Pointer, entries, raw_members};
 use crate::record::Record;
+use crate::shard::ShardNumber;
 
 /// Memory for a value that is sorted, or that is stored in a map.
 const VALUE_BYTES: usize = 192;
@@ -123,7 +124,7 @@ impl Builtin {
 
 /// Bytes that `topk` needs to find the best entries of one list.
 pub(super) fn sorting_bytes(topk: &TopK, list: &RawValue) -> usize {
-    topk_need(topk, &[(0, list)], &Pointer::default()).working
+    topk_need(topk, &[(ShardNumber(0), list)], &Pointer::default()).working
 }
 
 fn topk_need(topk: &TopK, documents: &[Document<'_>], at: &Pointer) -> Need {

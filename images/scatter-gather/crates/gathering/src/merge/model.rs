@@ -13,6 +13,7 @@ use super::total::Total;
 use crate::json::Pointer;
 use crate::policy::Status;
 use crate::record::Record;
+use crate::shard::ShardNumber;
 
 /// A value of the model.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -106,7 +107,7 @@ fn merge(builtin: &Builtin, bodies: Vec<String>) -> String {
     let records = bodies.into_iter().enumerate().map(|(shard, body)| {
         assert_eq!(builtin.check(body.as_bytes(), true), Ok(()), "{body}");
         Record {
-            shard,
+            shard: ShardNumber(shard),
             status: Status::Ok,
             json: true,
             body: body.into(),

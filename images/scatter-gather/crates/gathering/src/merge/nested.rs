@@ -10,6 +10,7 @@ use super::error::MergeError;
 use super::members;
 use super::warning::MergeWarning;
 use crate::json::{canonical, entries, is_null, is_truthy, raw_members, unquoted, write_list};
+use crate::shard::ShardNumber;
 
 /// Decides how the merger `object` treats a list that several shards have at the same place.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -36,7 +37,7 @@ struct Joiner {
 
 /// The lowest shard of which something was noted, with the first such place in that shard.
 #[derive(Default)]
-struct Finding(Option<(usize, String)>);
+struct Finding(Option<(ShardNumber, String)>);
 
 /// Joins the objects of several shards. `null` counts as absent, so any other value takes its place.
 ///
@@ -162,7 +163,7 @@ impl Joiner {
 // === impl Finding ===
 
 impl Finding {
-    fn note(&mut self, shard: usize, pointer: &str) {
+    fn note(&mut self, shard: ShardNumber, pointer: &str) {
         if self.0.as_ref().is_none_or(|(lowest, _)| shard < *lowest) {
             self.0 = Some((shard, pointer.to_owned()));
         }

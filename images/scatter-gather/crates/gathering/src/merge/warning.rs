@@ -1,6 +1,7 @@
 //! Warnings about a merge that has succeeded, but whose result may be wrong.
 
 use crate::json::Pointer;
+use crate::shard::ShardNumber;
 
 /// A reason why a merged response may not be the one that the user expects.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -14,7 +15,7 @@ pub enum MergeWarning {
     )]
     MissingEntries {
         /// Number of the shard.
-        shard: usize,
+        shard: ShardNumber,
         /// Where the response has its list of entries.
         at: Pointer,
         /// Number of entries that the shard has sent.
@@ -30,7 +31,7 @@ pub enum MergeWarning {
     )]
     MissingGroups {
         /// Number of the shard.
-        shard: usize,
+        shard: ShardNumber,
         /// Where the response has its list of groups.
         at: Pointer,
         /// Number of groups that the shard has sent.
@@ -44,7 +45,7 @@ pub enum MergeWarning {
     )]
     TruncatedList {
         /// Number of the shard.
-        shard: usize,
+        shard: ShardNumber,
         /// Where the response has its list.
         at: Pointer,
     },

@@ -3,14 +3,15 @@
 use super::*;
 use crate::merge::ranking::{Order, SortField, Texts};
 use crate::merge::total::Total;
+use crate::shard::ShardNumber;
 
 fn merged(builtin: &Builtin, bodies: &[&str]) -> Result<String, MergeError> {
     let record = |(shard, body): (usize, &&str)| Record {
-        shard,
+        shard: ShardNumber(shard),
         status: Status::Ok,
         json: serde_json::from_str::<&RawValue>(body).is_ok(),
         body: (*body).to_owned().into(),
-        took_us: 100 - shard as u64,
+        took: std::time::Duration::from_micros(100 - shard as u64),
         ..Record::default()
     };
     let records: Vec<_> = bodies.iter().enumerate().map(record).collect();

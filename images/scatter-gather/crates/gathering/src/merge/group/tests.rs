@@ -3,6 +3,7 @@
 use super::*;
 use crate::json::list;
 use crate::merge::ranking::{Order, Texts};
+use crate::shard::ShardNumber;
 
 fn at(pointer: &str) -> Pointer {
     Pointer::parse(pointer).unwrap()
@@ -19,10 +20,9 @@ fn group(sums: &[&str]) -> Group {
 
 /// Checks and merges the responses. Returns the result with its last warning.
 fn merge(group: &Group, responses: &[&str]) -> Result<(String, Option<MergeWarning>), MergeError> {
-    let documents: Vec<Document<'_>> = responses
-        .iter()
-        .map(|text| serde_json::from_str(text).unwrap())
-        .enumerate()
+    let documents: Vec<Document<'_>> = ShardNumber::all(responses.len())
+        .zip(responses)
+        .map(|(shard, text)| (shard, serde_json::from_str(text).unwrap()))
         .collect();
     for entry in entries_and_lengths(&documents, &group.at).0 {
         group.check(entry)?;

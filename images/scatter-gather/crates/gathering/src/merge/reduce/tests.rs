@@ -6,6 +6,7 @@ use super::*;
 use crate::merge::ranking::{Nulls, Order, SortField, Texts};
 use crate::policy::Status;
 use crate::record::Record;
+use crate::shard::ShardNumber;
 
 const TYPES: usize = 8;
 
@@ -27,7 +28,7 @@ fn value(kind: usize, number: usize) -> String {
     }
 }
 
-fn response(rng: &mut Rng, shard: usize) -> Record {
+fn response(rng: &mut Rng, shard: ShardNumber) -> Record {
     let usual_kind = rng.below(TYPES);
     let second_kind = rng.below(TYPES);
     let is_regular = rng.one_in(2);
@@ -87,7 +88,9 @@ fn reduced_responses_give_the_same_result_and_warnings() {
         let mut rng = Rng::new(seed);
         let merger = merger(&mut rng);
         let merge = |records: &[Record]| merger.merge(records).map(|it| (it.body, it.warnings));
-        let mut records: Vec<_> = (0..3).map(|shard| response(&mut rng, shard)).collect();
+        let mut records: Vec<_> = ShardNumber::all(3)
+            .map(|shard| response(&mut rng, shard))
+            .collect();
         let expected = merge(&records);
 
         for record in &mut records {

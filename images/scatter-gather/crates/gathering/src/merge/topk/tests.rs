@@ -9,6 +9,7 @@ use super::*;
 use crate::merge::documents::documents;
 use crate::merge::ranking::{Order, Texts};
 use crate::policy::Status;
+use crate::shard::ShardNumber;
 
 /// A merger for a page of the lists at `/hits`, whose entries are numbers.
 fn page(offset: usize, n: usize) -> TopK {
@@ -34,7 +35,7 @@ fn page(offset: usize, n: usize) -> TopK {
 /// Returns the result, and whether it has a warning.
 fn merge(topk: &TopK, responses: &[Value]) -> (Value, bool) {
     let record = |(shard, response): (usize, &Value)| Record {
-        shard,
+        shard: ShardNumber(shard),
         status: Status::Ok,
         body: response.to_string().into(),
         ..Record::default()
