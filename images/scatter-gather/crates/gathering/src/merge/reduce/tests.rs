@@ -8,6 +8,7 @@ use crate::policy::Status;
 use crate::record::Record;
 use crate::shard::ShardNumber;
 
+const SEEDS: u64 = 600;
 const TYPES: usize = 8;
 
 fn pointer(text: &str) -> Pointer {
@@ -84,7 +85,8 @@ fn merger(rng: &mut Rng) -> Builtin {
 #[test]
 fn reduced_responses_give_the_same_result_and_warnings() {
     let mut saved_bytes = 0;
-    for seed in seeds(amount(600, 20_000)) {
+    let seeds = seeds(amount(SEEDS, 20_000));
+    for seed in seeds.clone() {
         let mut rng = Rng::new(seed);
         let merger = merger(&mut rng);
         let merge = |records: &[Record]| merger.merge(records).map(|it| (it.body, it.warnings));
@@ -102,5 +104,9 @@ fn reduced_responses_give_the_same_result_and_warnings() {
         }
         assert_eq!(merge(&records), expected, "seed {seed}");
     }
-    assert!(saved_bytes > 0);
+
+    // A single seed may have no list that can be shortened.
+    if seeds.count() as u64 >= SEEDS {
+        assert!(saved_bytes > 0, "no response was reduced");
+    }
 }
