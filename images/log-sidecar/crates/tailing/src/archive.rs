@@ -205,19 +205,19 @@ pub async fn open_all(
 ) -> Result<(Vec<Saved>, Vec<String>), Failure> {
     let open = |(place, objects): (GenerationKey, Objects)| async move {
         let dir = place.2.clone();
-        Ok(open(store, place, objects).await?.ok_or(dir))
+        Ok((dir, open(store, place, objects).await?))
     };
-    let opened: Vec<Result<Saved, String>> = stream::iter(all)
+    let opened: Vec<(String, Option<Saved>)> = stream::iter(all)
         .map(open)
         .buffered(REQUESTS)
         .try_collect()
         .await?;
     let mut saved = Vec::new();
     let mut unreadable_dirs = Vec::new();
-    for generation in opened {
+    for (dir, generation) in opened {
         match generation {
-            Ok(generation) => saved.push(generation),
-            Err(dir) => unreadable_dirs.push(dir),
+            Some(generation) => saved.push(generation),
+            None => unreadable_dirs.push(dir),
         }
     }
     saved.sort_by_cached_key(|saved| {

@@ -43,6 +43,11 @@ pub struct GenerationId {
     pub round: u32,
 }
 
+/// A text is not a [`GenerationId`]. The message names the expected value.
+#[derive(Debug, thiserror::Error)]
+#[error("a generation such as 131077-17a3c5d2e1f0-0")]
+pub struct InvalidId;
+
 /// How objects are compressed. Higher levels make logs a tenth smaller, but take two to eight times as long.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -232,10 +237,10 @@ impl fmt::Display for GenerationId {
 }
 
 impl FromStr for GenerationId {
-    type Err = &'static str;
+    type Err = InvalidId;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        Self::parse(text).ok_or("a generation such as 131077-17a3c5d2e1f0-0")
+        Self::parse(text).ok_or(InvalidId)
     }
 }
 
