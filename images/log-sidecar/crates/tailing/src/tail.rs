@@ -30,6 +30,7 @@ mod lists;
 mod log;
 mod lookup;
 mod names;
+mod neighbours;
 mod observe;
 mod opening;
 mod order;
@@ -40,6 +41,7 @@ mod repeats;
 mod restart;
 mod rotation;
 mod scan;
+mod scans;
 mod schedule;
 mod sequences;
 mod slot;
@@ -70,10 +72,12 @@ use indexed::{Indexed, List};
 use log::{Event, Log, Proof, State, Trust};
 use lookup::Key;
 pub use names::unrotated_paths;
+use neighbours::Neighbours;
 use observe::{Observation, Seen};
 use owners::Owners;
 use recent::Recent;
 use repeats::Repeats;
+use scans::Scans;
 use sequences::Sequences;
 pub use slot::Slot;
 use tickets::Tickets;
@@ -191,8 +195,7 @@ pub struct Tail<D: Disk> {
     repeats: Repeats,
     /// The lengths of all file names that logs and unidentified files have had.
     name_lengths: BTreeSet<usize>,
-    /// The files in and below some directories by their inode numbers; see [`Tail::path_beside`].
-    paths_beside: BTreeMap<PathBuf, BTreeMap<u64, PathBuf>>,
+    neighbours: Neighbours,
     /// See [`Lag::grown_at`].
     grown_at: MonotonicMs,
     /// The last sequence number assigned in each stream.
@@ -208,14 +211,7 @@ pub struct Tail<D: Disk> {
     lacks_descriptors: bool,
     /// When the drain began, if one is in progress.
     draining: Option<MonotonicMs>,
-    /// Whether files have changed in a way that only a scan can explain.
-    rescan: bool,
-    /// See [`Lag::is_search_incomplete`].
-    is_search_incomplete: bool,
-    /// Whether a scan has just checked all files that have changed or vanished.
-    is_current: bool,
-    /// Number of scans so far.
-    scans: u64,
+    scans: Scans,
 }
 
 // === impl Tail ===
@@ -241,7 +237,7 @@ impl<D: Disk> Tail<D> {
             ignored: BTreeMap::new(),
             repeats: Repeats::default(),
             name_lengths: BTreeSet::new(),
-            paths_beside: BTreeMap::new(),
+            neighbours: Neighbours::default(),
             grown_at: MonotonicMs::ZERO,
             sequences: Sequences::new(recorded.sequences),
             recalled_sequences: Sequences::default(),
@@ -251,10 +247,7 @@ impl<D: Disk> Tail<D> {
             tickets: Tickets::default(),
             lacks_descriptors: false,
             draining: None,
-            rescan: true,
-            is_search_incomplete: false,
-            is_current: false,
-            scans: 0,
+            scans: Scans::new(),
         };
         tail.recall(recorded.generations.into_values().collect(), now);
         tail.recalled_sequences = tail.sequences.clone();
@@ -267,7 +260,7 @@ impl<D: Disk> Tail<D> {
         self.policy = policy;
         self.apply_changed_streams();
         self.outdate_lists();
-        self.rescan = true;
+        self.scans.request();
     }
 
     /// Writes the result of a store's test to the journal, from which the next process also detects a change of the
@@ -285,7 +278,7 @@ impl<D: Disk> Tail<D> {
             self.draining = Some(now.monotonic);
             self.outdate_lists();
         }
-        self.rescan = true;
+        self.scans.request();
     }
 
     /// Ends [`Tail::drain`].
@@ -304,7 +297,7 @@ impl<D: Disk> Tail<D> {
     #[must_use]
     pub fn wants_scan(&mut self, now: Now) -> bool {
         self.update_lists(now);
-        self.rescan || self.logs.count(List::AwaitsSearch) > 0
+        self.scans.is_requested() || self.logs.count(List::AwaitsSearch) > 0
     }
 
     /// Whether the content of any file is still unknown, although the file does not wait for a descriptor.
@@ -388,7 +381,7 @@ impl<D: Disk> Tail<D> {
         self.check_unidentified(now);
         self.look_at_unseen(now);
         self.abandon_pinned(now);
-        self.paths_beside.clear();
+        self.neighbours.forget();
         self.update_lists(now);
     }
 
@@ -398,7 +391,7 @@ impl<D: Disk> Tail<D> {
             self.incidents
                 .report(Incident::ClosedWithUnknownWriters, &path);
         }
-        self.paths_beside.clear();
+        self.neighbours.forget();
         self.note_shortage(now);
         self.request_early_uploads(now);
     }
@@ -486,8 +479,8 @@ impl<D: Disk> Tail<D> {
             stat.is_some_and(|it| it.links == 0 && !it.unclear) && !log.state.is_searched();
         if is_newly_deleted {
             // Only a search shows whether rotation has replaced the file.
-            self.rescan = true;
-            log.apply(Event::Unlinked, now.monotonic, self.scans);
+            self.scans.request();
+            log.apply(Event::Unlinked, now.monotonic, self.scans.count());
         }
         let Some(followed) = log.state.followed_mut() else {
             return;
@@ -625,10 +618,10 @@ impl<D: Disk> Tail<D> {
             dir: Arc::clone(destination.map_or(&generation.place, |it| &it.dir)),
         };
         let was_rotated = log.is_rotated();
-        log.apply(Event::Replaced, now.monotonic, self.scans);
+        log.apply(Event::Replaced, now.monotonic, self.scans.count());
         self.disown(slot);
         self.record_seen(slot);
-        self.rescan = true;
+        self.scans.request();
         if is_wiped || self.owners.is_owned(stat.inode) {
             return;
         }
@@ -654,7 +647,7 @@ impl<D: Disk> Tail<D> {
         }
 
         if log.is_busy() || log.unsaved() > 0 || log.is_unseen() {
-            log.wait_for_search(self.scans);
+            log.wait_for_search(self.scans.count());
             return;
         }
 
@@ -679,7 +672,7 @@ impl<D: Disk> Tail<D> {
             (State::Missing(ended) | State::Deleted(_, ended) | State::Replaced(ended), phase) => {
                 let is_over = self.is_over(slot, log, now);
                 // A drain cannot wait, so one complete search for a copy is enough.
-                let was_searched = self.scans > ended.scans && !self.is_search_incomplete;
+                let was_searched = self.scans.has_searched_since(ended.scans);
                 let is_hurried = self.draining.is_some() && was_searched;
                 let cause = ended.cause;
                 let missing_bytes = generation.seen.saturating_sub(generation.saved);
@@ -715,7 +708,7 @@ impl<D: Disk> Tail<D> {
         let generation = &log.generation;
         // A file that is still decompressed or compared may turn out to be a copy.
         let may_continue = |key| self.unidentified_with(&key).next().is_some();
-        self.scans >= ended.scans + 2
+        self.scans.since(ended.scans) >= 2
             && self.is_quiet_for_long(log, now)
             && !may_continue(Key::CopyOf(slot))
             && !may_continue(Key::Unsaved(log.stream()))
@@ -853,7 +846,7 @@ impl<D: Disk> Tail<D> {
         }
 
         log.due_since = (log.unsaved() > 0).then_some(begun_at);
-        log.wait_for_search(self.scans);
+        log.wait_for_search(self.scans.count());
         self.write(slot);
     }
 
@@ -910,7 +903,7 @@ impl<D: Disk> Tail<D> {
             log.grown_at = grown_at;
             log.opening = opening;
             log.is_unwatched = is_unwatched;
-            log.wait_for_search(self.scans);
+            log.wait_for_search(self.scans.count());
         }
 
         self.owners.pass_on(inode, slot, successor);

@@ -7,7 +7,6 @@
 //! Deleting a closed file destroys its content. Its log is then searched for in copies, as after a restart. If there is
 //! none, the file may have got further lines unseen, which is reported.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,7 +17,7 @@ use timestamps::WallNs;
 use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Descriptor, Event, Log, Proof, State, Trust};
-use super::names::{dir_of, file_name, is_rotated_name};
+use super::names::{file_name, is_rotated_name};
 use super::tickets::Ticket;
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Slot, Tail};
@@ -43,7 +42,7 @@ impl<D: Disk> Tail<D> {
                 return None;
             }
             Err(_) => {
-                self.rescan = true;
+                self.scans.request();
                 return None;
             }
         };
@@ -54,7 +53,7 @@ impl<D: Disk> Tail<D> {
                 None
             }
             _ => {
-                self.rescan = true;
+                self.scans.request();
                 None
             }
         }
@@ -176,9 +175,9 @@ impl<D: Disk> Tail<D> {
             match (log, file) {
                 (_, Some((rank, inode))) if has_room && log.is_none_or(|log| rank < log.0) => {
                     // The scan that has found the file has also checked the logs of which it may be a copy.
-                    let was_current = std::mem::replace(&mut self.is_current, true);
+                    let was_current = self.scans.replace_current(true);
                     self.decide(inode, now);
-                    self.is_current = was_current;
+                    self.scans.replace_current(was_current);
                 }
                 (Some((_, slot)), _) if has_room || self.logs.count(List::Open) == 0 => {
                     let first_new_slot = self.next_slot;
@@ -352,7 +351,7 @@ impl<D: Disk> Tail<D> {
             return;
         };
         log.recent = None;
-        log.apply(event, now.monotonic, self.scans);
+        log.apply(event, now.monotonic, self.scans.count());
         if log.generation.inode.born_at == WallNs::ZERO {
             self.disown(slot);
         }
@@ -363,14 +362,7 @@ impl<D: Disk> Tail<D> {
     /// Returns the path to which rotation has moved the file that was at `path`. Each directory is listed once in a
     /// look or a search.
     pub(super) fn path_beside(&mut self, path: &Path, inode: Inode) -> Option<PathBuf> {
-        let paths = self.paths_beside.entry(dir_of(path)).or_insert_with(|| {
-            self.disk
-                .neighbours(path)
-                .into_iter()
-                .map(|neighbour| (neighbour.number, neighbour.path))
-                .collect::<BTreeMap<_, _>>()
-        });
-        let new_path = paths.get(&inode.number)?.clone();
+        let new_path = self.neighbours.find(&self.disk, path, inode)?;
         self.is_at(&new_path, inode).then_some(new_path)
     }
 }

@@ -120,9 +120,9 @@ impl<D: Disk> Tail<D> {
         }
 
         let identity = match self.identify(&mut unidentified, &file, now) {
-            Identity::New if !self.is_current => {
+            Identity::New if !self.scans.is_current() => {
                 // The file may be a copy of a log whose own file has just vanished. The next search will show that.
-                self.rescan = true;
+                self.scans.request();
                 Identity::Unknown
             }
             Identity::New if self.was_found_old(&unidentified, now) => {
@@ -152,7 +152,7 @@ impl<D: Disk> Tail<D> {
             // This deleted copy is not needed, but another copy may replace it, so the original log waits
             // longer.
             Identity::CopyOf(slot) if stat.links == 0 && self.is_in_original(&unidentified) => {
-                let scans = self.scans;
+                let scans = self.scans.count();
                 let original = self.logs.get_mut(&slot);
                 if let Some(ended) = original.and_then(|log| log.state.ended_mut()) {
                     ended.since = now.monotonic;

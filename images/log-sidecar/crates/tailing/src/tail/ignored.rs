@@ -57,7 +57,7 @@ impl<D: Disk> Tail<D> {
                 self.add_unidentified(found, None, now);
                 continue;
             }
-            if state.is_none() && self.scans > 0 {
+            if state.is_none() && self.scans.has_finished_one() {
                 // A new file that was never opened would count as missed when it is deleted.
                 drop(self.disk.open(&found.path));
             }
@@ -74,7 +74,7 @@ impl<D: Disk> Tail<D> {
     pub(super) fn reconsider_ignored(&mut self) {
         for state in self.ignored.values_mut() {
             *state = Ignored::Unread;
-            self.is_search_incomplete = true;
+            self.scans.note_incomplete();
         }
     }
 }

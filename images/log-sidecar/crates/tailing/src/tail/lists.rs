@@ -28,7 +28,7 @@ impl<D: Disk> Tail<D> {
             held_bytes: logs.sum(List::Held),
             unrecorded_losses: logs.count(List::UnrecordedLoss) as u64,
             grown_at: self.grown_at,
-            is_search_incomplete: self.is_search_incomplete,
+            is_search_incomplete: self.scans.is_incomplete(),
             draining: self.draining.is_some(),
         }
     }

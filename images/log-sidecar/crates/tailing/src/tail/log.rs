@@ -7,6 +7,7 @@ use timestamps::MonotonicMs;
 use super::names::file_name;
 use super::opening::Opening;
 use super::recent::Recent;
+use super::scans::ScanCount;
 use super::tickets::Ticket;
 use crate::disk::{Destination, Source, Stat, Window};
 use crate::generation::{Cause, Generation, Phase, UNCERTAIN_TIME, unescaped};
@@ -150,7 +151,7 @@ pub(super) enum Trust {
 pub(super) struct Ended {
     pub(super) since: MonotonicMs,
     /// The number of scans when the file was lost, or when the last unsaved byte was saved.
-    pub(super) scans: u64,
+    pub(super) scans: ScanCount,
     /// The cause of the loss, if unsaved lines are found nowhere.
     pub(super) cause: Cause,
 }
@@ -196,7 +197,7 @@ impl<F> State<F> {
     /// | `Replaced` | `Followed` | | | | | |
     /// | `Excluded` | `Followed` | | | | | |
     /// | `Succeeded` | | | | | | |
-    pub(super) fn next(self, event: Event<F>, now: MonotonicMs, scans: u64) -> Self {
+    pub(super) fn next(self, event: Event<F>, now: MonotonicMs, scans: ScanCount) -> Self {
         let ended = |cause| Ended {
             since: now,
             scans,
@@ -325,7 +326,7 @@ impl<F> Log<F> {
             .map_or(&self.generation.stream, |it| &it.stream)
     }
 
-    pub(super) fn apply(&mut self, event: Event<F>, now: MonotonicMs, scans: u64) {
+    pub(super) fn apply(&mut self, event: Event<F>, now: MonotonicMs, scans: ScanCount) {
         if matches!(event, Event::Found(_)) {
             // A copy may be shorter than the log, and go on with other lines.
             self.opening = Opening::new(&[]);
@@ -335,7 +336,7 @@ impl<F> Log<F> {
     }
 
     /// Restarts the count of scans that must pass before a log without a file is abandoned.
-    pub(super) fn wait_for_search(&mut self, scans: u64) {
+    pub(super) fn wait_for_search(&mut self, scans: ScanCount) {
         if let Some(ended) = self.state.ended_mut() {
             ended.scans = scans;
         }
@@ -508,7 +509,7 @@ mod tests {
     fn ended(cause: Cause) -> Ended {
         Ended {
             since: MonotonicMs::new(1),
-            scans: 1,
+            scans: ScanCount::new(1),
             cause,
         }
     }
@@ -538,7 +539,9 @@ mod tests {
     #[test]
     fn each_event_leads_from_each_state_to_one_other() {
         let after = |event: fn() -> Event<()>| {
-            states().map(|(_, state)| name(&state.next(event(), MonotonicMs::new(2), 2)))
+            states().map(|(_, state)| {
+                name(&state.next(event(), MonotonicMs::new(2), ScanCount::new(2)))
+            })
         };
         assert_eq!(
             after(|| Event::Found(followed())),
@@ -610,12 +613,16 @@ mod tests {
 
     #[test]
     fn a_loss_has_the_cause_for_which_its_file_is_missing() {
-        let deleted = State::Followed(followed()).next(Event::Unlinked, MonotonicMs::new(5), 3);
+        let deleted = State::Followed(followed()).next(
+            Event::Unlinked,
+            MonotonicMs::new(5),
+            ScanCount::new(3),
+        );
         assert_eq!(deleted.ended().unwrap().cause, Cause::Gone);
-        let abandoned = deleted.next(Event::Abandoned, MonotonicMs::new(9), 9);
+        let abandoned = deleted.next(Event::Abandoned, MonotonicMs::new(9), ScanCount::new(9));
         let expected = Ended {
             since: MonotonicMs::new(5),
-            scans: 3,
+            scans: ScanCount::new(3),
             cause: Cause::Pinned,
         };
         assert_eq!(abandoned.ended(), Some(&expected));

@@ -84,7 +84,7 @@ impl<D: Disk> Tail<D> {
         });
         let missing = State::Missing(Ended {
             since: now.monotonic,
-            scans: self.scans,
+            scans: self.scans.count(),
             cause: Cause::Gone,
         });
         let destination = self.destination(&generation);
@@ -152,7 +152,7 @@ impl<D: Disk> Tail<D> {
                 self.take_own(slot, &path, file, now);
             }
         }
-        self.rescan = true;
+        self.scans.request();
     }
 
     /// Numbers the logs that this process has found after the logs in the store.

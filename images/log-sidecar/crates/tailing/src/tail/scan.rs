@@ -38,7 +38,7 @@ impl<D: Disk> Tail<D> {
     /// Searches for files. Known files are looked at first, so that it is known which logs have lost theirs.
     pub fn scan(&mut self, now: Now) {
         self.look_at_due(now);
-        self.rescan = false;
+        self.scans.begin();
         self.repeats.begin_scan();
         for slot in self.logs.all(List::AwaitsSearch) {
             if let Some(log) = self.logs.get_mut(&slot) {
@@ -94,16 +94,13 @@ impl<D: Disk> Tail<D> {
         let has_unnamed_files = self.look_at_vanished(&inodes, now);
         self.look_at_unseen(now);
         self.forget_vanished_files(&inodes, now);
-        let wants_rescan = std::mem::take(&mut self.rescan);
-        self.is_current = true;
+        let earlier_request = self.scans.begin_identifying();
         self.ignore(old_files, now);
         self.check_unidentified(now);
         for (found, sequence) in new_files {
             self.add_unidentified(found, sequence, now);
         }
-        self.is_current = false;
-        let are_moving = std::mem::replace(&mut self.rescan, wants_rescan);
-        self.is_search_incomplete = false;
+        let are_moving = self.scans.end_identifying(earlier_request);
         match are_moving {
             // Files that have got another name just now are found by the next search.
             true => self.postpone_search(),
@@ -115,11 +112,11 @@ impl<D: Disk> Tail<D> {
             self.incidents.report(Incident::Missed, &path);
         }
         self.plan_uploads(now);
-        if self.scans == 0 {
+        if !self.scans.has_finished_one() {
             // No upload is due before the first search.
             self.outdate_lists();
         }
-        self.scans += 1;
+        self.scans.finish();
     }
 
     /// Forgets a closed unidentified file whose number may belong to another file by now.
@@ -214,7 +211,7 @@ impl<D: Disk> Tail<D> {
 
         log.recent = None;
         log.due_since = None;
-        log.apply(Event::Excluded, now.monotonic, self.scans);
+        log.apply(Event::Excluded, now.monotonic, self.scans.count());
         // Unsaved lines of an excluded file do not count as lost if the file is deleted.
         log.generation.seen = log.generation.saved;
         self.write(slot);
@@ -236,16 +233,16 @@ impl<D: Disk> Tail<D> {
 
     /// Logs that have lost their file wait for another search.
     fn postpone_search(&mut self) {
-        self.rescan = true;
+        self.scans.request();
         for slot in self.logs.select(|_, log| log.state.is_searched()) {
-            self.is_search_incomplete = true;
+            self.scans.note_incomplete();
             self.wait_for_search(slot);
         }
     }
 
     fn wait_for_search(&mut self, slot: Slot) {
         if let Some(log) = self.logs.get_mut(&slot) {
-            log.wait_for_search(self.scans);
+            log.wait_for_search(self.scans.count());
         }
     }
 
@@ -289,8 +286,8 @@ impl<D: Disk> Tail<D> {
         for (slot, neighbours) in neighbours_by_slot {
             if comparisons_left == 0 || self.search_in(slot, &neighbours, now) == Verdict::Later {
                 comparisons_left = comparisons_left.saturating_sub(1);
-                self.rescan = true;
-                self.is_search_incomplete = true;
+                self.scans.request();
+                self.scans.note_incomplete();
                 self.wait_for_search(slot);
             }
         }
@@ -435,7 +432,7 @@ impl<D: Disk> Tail<D> {
             false => Window::nothing(),
         };
         let followed = Followed::new(file, known_end, edge);
-        log.apply(Event::Found(followed), now.monotonic, self.scans);
+        log.apply(Event::Found(followed), now.monotonic, self.scans.count());
         if is_renamed {
             self.write(slot);
         }
@@ -483,7 +480,7 @@ impl<D: Disk> Tail<D> {
         );
         log.recent = None;
         let followed = Followed::new(Some(file), known_end, edge);
-        log.apply(Event::Found(followed), now.monotonic, self.scans);
+        log.apply(Event::Found(followed), now.monotonic, self.scans.count());
         self.unidentified_files.remove(&stat.inode);
         self.owners.claim(stat.inode, slot);
         self.write(slot);

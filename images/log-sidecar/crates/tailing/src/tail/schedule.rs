@@ -110,7 +110,7 @@ impl<D: Disk> Tail<D> {
     pub(super) fn urgency(&self, log: &Log<D::File>, now: Now) -> Option<Urgency> {
         let is_paused = log.is_uploading() || log.upload.retry_at > now.monotonic;
         // Before the first search, it is unknown which files are copies.
-        if self.scans == 0 || is_paused || log.is_unseen() {
+        if !self.scans.has_finished_one() || is_paused || log.is_unseen() {
             return None;
         }
 
