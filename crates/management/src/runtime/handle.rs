@@ -171,6 +171,20 @@ impl Handle {
         name: &str,
         blocking_threads_max: Option<usize>,
     ) -> io::Result<runtime::Handle> {
+        self.start_runtime_with_origin(name, blocking_threads_max)
+            .map(|(runtime, _)| runtime)
+    }
+
+    /// Like [`Handle::start_runtime`]. Also returns the origin of the runtime's timers. Periodic tasks that pass it to
+    /// [`moment`] share their wake-ups with each other and with the heartbeat.
+    ///
+    /// # Errors
+    /// See [`Handle::start_runtime`].
+    pub fn start_runtime_with_origin(
+        &self,
+        name: &str,
+        blocking_threads_max: Option<usize>,
+    ) -> io::Result<(runtime::Handle, Instant)> {
         let threads_max = blocking_threads_max.unwrap_or(blocking::THREADS_MAX);
         let (runtime, start) = blocking::runtime_with_start(threads_max)?;
         let start = Instant::from_std(start);
@@ -184,7 +198,7 @@ impl Handle {
                 }
             });
         })?;
-        Ok(runtime_handle)
+        Ok((runtime_handle, start))
     }
 
     /// Registers a heartbeat; `/livez` fails when it stops for 10 s. Beat at least every
