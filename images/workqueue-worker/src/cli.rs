@@ -135,7 +135,7 @@ pub(crate) fn log_attempt(item: &Item, finished: &Finished) {
     let log = finished.log.end(4096);
     let code = finished.code;
     let stage = &item.stage;
-    let item = &item.id;
+    let item = item.id.as_str();
     match &finished.outcome {
         Outcome::Done(files) => info!(
             target: LOG_TARGET,
@@ -220,11 +220,14 @@ impl QueueCommand {
             return Ok(choice);
         }
         let status = self.client.ask(ask::Status).await?;
-        let is_stage = status.stages.iter().any(|stage| stage.name == *name);
+        let is_stage = status
+            .stages
+            .iter()
+            .any(|stage| stage.name == name.as_str());
         let item = self.client.ask(ask::Item(name.clone())).await;
         let is_item = unless_refused(item)?.is_some();
         if is_stage && !is_item {
-            choice.stage = choice.ids.pop();
+            choice.stage = choice.ids.pop().map(|name| name.to_string());
         }
         Ok(choice)
     }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use queue::name::decoded_path;
 use queue::pipeline::{Pipeline, Stage};
-use queue::{Choice, IDS_MAX, Item, State, ask};
+use queue::{Choice, IDS_MAX, Item, ItemId, State, ask};
 
 use self::requests::{Queue, select, small_pages};
 
@@ -95,7 +95,7 @@ pub(crate) async fn cancel_others(
     }
 }
 
-fn with_ids(ids: &[String]) -> Choice {
+fn with_ids(ids: &[ItemId]) -> Choice {
     Choice {
         ids: ids.to_vec(),
         ..Choice::default()

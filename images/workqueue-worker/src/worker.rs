@@ -26,8 +26,10 @@ use management::duration::millis;
 use management::{Handle, Load, NamedMutex};
 use parking_lot::Mutex;
 use queue::name::decoded_path;
-use queue::pipeline::{Pipeline, Resources, Run};
-use queue::{Beat, Claim, Claimed, Epoch, Failure, Held, Item, Outcome, Report, Verdict, ask};
+use queue::pipeline::{Pipeline, Resources, Run, StagePosition};
+use queue::{
+    Beat, Claim, Claimed, Epoch, Failure, Held, Item, ItemId, Outcome, Report, Verdict, ask,
+};
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle as Runtime;
@@ -95,7 +97,7 @@ struct Work {
     item: Item,
     pipeline: Arc<Pipeline>,
     /// Position of the item's stage in the pipeline.
-    stage: usize,
+    stage: StagePosition,
     /// Stops the command.
     stop: Arc<Stop>,
 }
@@ -124,7 +126,7 @@ pub(crate) struct Worker {
     /// Stops of finished items, for the next items. Each new `Stop` would cost three system calls.
     spare_stops: Mutex<Vec<Arc<Stop>>>,
     /// Commands that keep running and wait for an item, by the position of their stage and their slot.
-    processes: Mutex<BTreeMap<(usize, u64), Persistent>>,
+    processes: Mutex<BTreeMap<(StagePosition, u64), Persistent>>,
     slots: Slots,
     sync_groups: SyncGroups,
     /// Whether the last command was shorter than [`SHORT_COMMAND`].
@@ -137,7 +139,7 @@ pub(crate) struct Worker {
 }
 
 /// Id of an item, and number of its lease.
-type LeaseKey = (String, Epoch);
+type LeaseKey = (ItemId, Epoch);
 
 #[derive(Default)]
 struct State {
@@ -321,7 +323,7 @@ impl Worker {
             .is_ok_and(|Held { held }| held == [true]);
         if was_running {
             info!(
-                item = item.id,
+                item = item.id.as_str(),
                 counts_as_crash = is_suspect,
                 "found an item whose command was cut off when this worker was killed; the queue tries again"
             );
@@ -331,7 +333,7 @@ impl Worker {
     /// Directory to which the results of an item are published.
     fn results_dir(&self, item: &Item) -> Option<PathBuf> {
         let pipeline = self.pipeline.lock();
-        let stage = &pipeline.stages[pipeline.index(&item.stage)?];
+        let stage = &pipeline[pipeline.position(&item.stage)?];
         let dir = stage.run.as_ref()?.publish.as_ref()?;
         Some(decoded_path(dir))
     }
@@ -385,7 +387,7 @@ impl Worker {
             "received a new pipeline from the queue; running commands finish as they began"
         );
         for stage in &self.machine.stages {
-            if pipeline.index(stage).is_none() {
+            if pipeline.position(stage).is_none() {
                 warn!(
                     stage,
                     "the new pipeline lacks a stage that --stage names; this worker gets only items of its other stages"
@@ -503,10 +505,10 @@ impl Worker {
         let spare_stop = self.spare_stops.lock().pop();
         let stop = spare_stop.map_or_else(Stop::new, Ok)?;
         let pipeline = Arc::clone(&self.pipeline.lock());
-        let Some(stage) = pipeline.index(&item.stage) else {
+        let Some(stage) = pipeline.position(&item.stage) else {
             return Err(io::ErrorKind::InvalidData.into());
         };
-        let needs = pipeline.stages[stage].needs_of_machine;
+        let needs = pipeline[stage].needs_of_machine;
 
         let mut state = self.state.lock();
         state.used.cpu += needs.cpu;
@@ -678,7 +680,7 @@ impl Worker {
     /// Runs the command of an item, and returns the report for the queue.
     fn run_item(&self, work: &Work, slot: Slot<'_>, dir: &AttemptDir) -> ask::Report {
         let item = &work.item;
-        let stage = &work.pipeline.stages[work.stage];
+        let stage = &work.pipeline[work.stage];
         let default_run = Run::default();
         let attempt = Attempt {
             item,
@@ -744,7 +746,7 @@ impl Worker {
 
         if !is_held(item, self.source.as_ref(), &report, report_reply) {
             info!(
-                item = item.id,
+                item = item.id.as_str(),
                 epoch = item.epoch.get(),
                 "the item was cancelled, or its lease had expired; the result was discarded"
             );

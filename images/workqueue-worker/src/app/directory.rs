@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result, bail};
 use management::{Handle, Loaded};
 use parking_lot::Mutex;
-use queue::{Choice, Item, Pause, StageStatus, State, Submission, ask};
+use queue::{Choice, Item, ItemId, Pause, StageStatus, State, Submission, ask};
 use queue_store::QueueStore;
 use timestamps::WallMs;
 
@@ -68,7 +68,7 @@ struct Driver {
     broker: Broker,
     files: Mutex<Files>,
     /// The ids of the submitted files. `None` in a new queue, which has no obsolete outputs.
-    ids: Option<Mutex<Vec<Box<str>>>>,
+    ids: Option<Mutex<Vec<ItemId>>>,
     /// Why the run has ended early.
     failure: Mutex<Option<anyhow::Error>>,
     handle: Handle,
@@ -227,7 +227,7 @@ impl Driver {
         let Some(ids) = self.ids.as_ref().map(Mutex::lock) else {
             return Ok(());
         };
-        let ids: Vec<&str> = ids.iter().map(AsRef::as_ref).collect();
+        let ids: Vec<&ItemId> = ids.iter().collect();
         let obsolete =
             self.runtime
                 .block_on(Obsolete::find(&self.broker, &ids, &self.each.output))?;
@@ -359,12 +359,12 @@ impl Driver {
             return Ok(());
         }
 
-        let by_id: BTreeMap<&str, &Planned> = planned
+        let by_id: BTreeMap<&ItemId, &Planned> = planned
             .iter()
-            .map(|planned| (&*planned.id, planned))
+            .map(|planned| (&planned.id, planned))
             .collect();
         let choice = Choice {
-            ids: by_id.keys().map(ToString::to_string).collect(),
+            ids: by_id.keys().copied().cloned().collect(),
             ..Choice::default()
         };
         let runs_again = |item: &Item| {
@@ -374,7 +374,7 @@ impl Driver {
             if is_fatal || each.has_run(item) {
                 return false;
             }
-            let planned = by_id.get(item.id.as_str());
+            let planned = by_id.get(&item.id);
             let needs_rerun = planned.is_some_and(|planned| each.needs_rerun(planned, item));
             if !needs_rerun && item.state == State::Done {
                 each.count_skipped(1);

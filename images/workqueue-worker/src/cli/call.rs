@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use queue::name::hash;
-use queue::{Known, ask};
+use queue::{ItemId, Known, RunName, ask};
 
 use super::inputs::{Input, Inputs};
 use super::restart::{Restarted, Scope};
@@ -21,7 +21,7 @@ use crate::rerun::output_directories;
 
 /// A call whose inputs the queue has accepted.
 pub(super) struct Call {
-    run: String,
+    run: RunName,
     options: SendOptions,
     /// What the queue knew about the inputs before this call.
     pub(super) earlier: Vec<KnownRun>,
@@ -194,7 +194,7 @@ impl Submitter<'_> {
             );
             ending.code = FINDING;
         } else if options.replaces() && options.tracks_outputs {
-            let ids: Vec<&str> = files.iter().map(|input| input.id.as_str()).collect();
+            let ids: Vec<&ItemId> = files.iter().map(|input| &input.id).collect();
             let obsolete = Obsolete::find(&self.queue, &ids, Path::new("")).await?;
             ending.obsolete = obsolete.settle(self.args.prune)?;
         }
@@ -205,7 +205,7 @@ impl Submitter<'_> {
     async fn shortfall(
         &self,
         versioning: Versioning,
-        runs: &[String],
+        runs: &[RunName],
         known: &[KnownRun],
         files: &[Input],
     ) -> Result<Option<String>> {

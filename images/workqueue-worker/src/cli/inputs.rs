@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use object_store::ObjectMeta;
-use queue::Meta;
 use queue::name::{encoded_path, hash};
+use queue::{ItemId, Meta};
 
 use crate::inputs::rows::Row;
 use crate::inputs::walk::{FileFilter, FileStatus, SkipReason, Skipped, walk};
@@ -26,7 +26,7 @@ pub(super) struct Input {
     pub(super) name: String,
     pub(super) size: u64,
     /// Distinguishes the file from other files, and from other versions of itself.
-    pub(super) id: String,
+    pub(super) id: ItemId,
     /// Hash of the absolute path or the URL of the file, object or table.
     pub(super) source: u64,
     pub(super) meta: Meta,

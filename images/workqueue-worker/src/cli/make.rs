@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use queue::pipeline::{Pipeline, Stage};
-use queue::{Choice, Pause, ask};
+use queue::{Choice, Pause, RunName, ask};
 
 use self::last_call::LastCall;
 use self::source::InPlace;
@@ -129,7 +129,7 @@ impl<'a> Make<'a> {
         }))
     }
 
-    async fn has_all_outputs(&self, broker: &Broker, runs: &[String]) -> Result<bool> {
+    async fn has_all_outputs(&self, broker: &Broker, runs: &[RunName]) -> Result<bool> {
         let scope = Scope::new(&self.inputs.files, runs);
         for stage in &self.pipeline.stages {
             let Some(directory) = rerun::output_directory(stage) else {

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use anyhow::Result;
 use queue::name::hash;
 use queue::pipeline::Stage;
-use queue::{Choice, Item, State, ask};
+use queue::{Choice, Item, RunName, State, ask};
 
 use super::Submitter;
 use super::inputs::Input;
@@ -20,7 +20,7 @@ pub(super) struct Scope {
     /// Hashes of the ids of the inputs.
     inputs: HashSet<u64>,
     /// The submissions whose `reduce` results belong to the call.
-    runs: Vec<String>,
+    runs: Vec<RunName>,
 }
 
 /// The items that were started again.
@@ -33,7 +33,7 @@ pub(super) struct Restarted {
 }
 
 impl Scope {
-    pub(super) fn new(files: &[Input], runs: &[String]) -> Self {
+    pub(super) fn new(files: &[Input], runs: &[RunName]) -> Self {
         Self {
             inputs: files.iter().map(|input| hash(&input.id)).collect(),
             runs: runs.to_vec(),

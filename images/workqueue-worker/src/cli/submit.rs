@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use management::duration::millis;
 use queue::pipeline::Stage;
-use queue::{Again, Choice, Content, File, Receipt, Submission, Submitted, ask};
+use queue::{Again, Choice, Content, File, Receipt, RunName, Submission, Submitted, ask};
 use serde_json::json;
 
 use super::Submitter;
@@ -66,7 +66,7 @@ impl Submitter<'_> {
     /// Checks that the rows have the columns that the commands of the first stages use.
     pub(super) async fn ensure_columns(&self, inputs: &[Input]) -> Result<()> {
         let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
-        for stage in pipeline.entries().map(|index| &pipeline.stages[index]) {
+        for stage in pipeline.entries().map(|index| &pipeline[index]) {
             let Some(run) = &stage.run else { continue };
             let words = [run.command.clone(), run.env.values().cloned().collect()].concat();
             let rows = inputs.iter().filter_map(|input| match &input.origin {
@@ -88,7 +88,7 @@ impl Submitter<'_> {
         &self,
         files: &mut [Input],
         mut options: SendOptions,
-    ) -> Result<(String, Vec<KnownRun>)> {
+    ) -> Result<(RunName, Vec<KnownRun>)> {
         let mut known_runs = self.compare_with_known(files).await?;
         let has_from = self.args.from.is_some();
         let is_repeated = !options.remember && self.args.again;
@@ -136,7 +136,7 @@ impl Submitter<'_> {
     /// of files that the queue knew without listing them.
     async fn send_all(
         &self,
-        run: String,
+        run: RunName,
         files: &[Input],
         known_runs: &[KnownRun],
         options: SendOptions,
@@ -260,7 +260,7 @@ impl Submitter<'_> {
     /// Sends files to a submission, and closes it unless it stays open.
     pub(super) async fn send(
         &self,
-        run: String,
+        run: RunName,
         files: &[&Input],
         options: SendOptions,
     ) -> Result<Receipt> {
@@ -303,7 +303,7 @@ impl Submitter<'_> {
     /// Sends the first of these files, as many as one request may have.
     async fn send_part(
         &self,
-        run: &str,
+        run: &RunName,
         files: &[&Input],
         moment: &str,
         options: SendOptions,
@@ -408,7 +408,7 @@ fn results_to_repeat(known_runs: &[KnownRun]) -> Again {
 }
 
 /// The submission to which new files go: one that was interrupted, or else a new one.
-fn choose_run(named: Option<String>, known: &[KnownRun], options: SendOptions) -> Result<String> {
+fn choose_run(named: Option<RunName>, known: &[KnownRun], options: SendOptions) -> Result<RunName> {
     let interrupted = known
         .iter()
         .filter(|known| known.run.open && options.continues(known))
@@ -422,7 +422,7 @@ fn choose_run(named: Option<String>, known: &[KnownRun], options: SendOptions) -
         ),
         (Some(name), _) => Ok(name),
         (None, Some(other)) => Ok(other.name.clone()),
-        (None, None) => Ok(moment()),
+        (None, None) => Ok(moment().into()),
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::{PathBuf, absolute};
 use anyhow::Result;
 use queue::name::hash;
 use queue::pipeline::Stage;
-use queue::{IDS_MAX, Known, KnownItem, Run, Staleness, Version, ask};
+use queue::{IDS_MAX, ItemId, Known, KnownItem, Run, RunName, Staleness, Version, ask};
 
 use super::Submitter;
 use super::inputs::{Input, Origin};
@@ -17,7 +17,7 @@ use crate::rerun::fingerprint::Fingerprint;
 #[derive(Default)]
 pub(super) struct KnownRun {
     /// Empty for files that the queue only remembers.
-    pub(super) name: String,
+    pub(super) name: RunName,
     pub(super) run: Run,
     /// The files of this call that the submission has.
     pub(super) files: Vec<KnownFile>,
@@ -84,13 +84,13 @@ impl KnownRun {
 impl Submitter<'_> {
     /// Queries which submissions have some of the files.
     pub(super) async fn known_runs(&self, files: &[Input]) -> Result<Vec<KnownRun>> {
-        let mut by_name: BTreeMap<String, KnownRun> = BTreeMap::new();
+        let mut by_name: BTreeMap<RunName, KnownRun> = BTreeMap::new();
         for (number, some) in files.chunks(IDS_MAX).enumerate() {
             let ids = some.iter().map(|input| &input.id);
             let Some(known) = self.queue.known(ids.clone().cloned().collect()).await? else {
                 return Ok(Vec::new());
             };
-            let indexes: BTreeMap<&String, usize> = ids.zip(number * IDS_MAX..).collect();
+            let indexes: BTreeMap<&ItemId, usize> = ids.zip(number * IDS_MAX..).collect();
             for item in known {
                 if let Some(&index) = indexes.get(&item.id) {
                     by_name
@@ -149,7 +149,12 @@ impl Submitter<'_> {
             include.map(PathBuf::from).collect(),
             exclude.map(PathBuf::from).collect(),
             meta.map(PathBuf::from).collect(),
-            self.args.run.iter().map(PathBuf::from).collect(),
+            self.args
+                .run
+                .as_deref()
+                .into_iter()
+                .map(PathBuf::from)
+                .collect(),
         ];
         // The project of `make` may be moved.
         let paths = self.args.paths.iter().flat_map(|path| {

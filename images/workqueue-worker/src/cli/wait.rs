@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::Result;
 use queue::ask::Ask;
 use queue::notify::{Event, Target};
-use queue::{Choice, IDS_MAX, Item, KnownItem, State, Status, UNBLOCK, ask};
+use queue::{Choice, IDS_MAX, Item, ItemId, KnownItem, RunName, State, Status, UNBLOCK, ask};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
@@ -33,9 +33,9 @@ const NAMED_FAILURES_MAX: usize = 5;
 #[derive(Default)]
 pub(super) struct Awaited {
     /// Names of submissions. All of their items are awaited.
-    pub(super) runs: Vec<String>,
+    pub(super) runs: Vec<RunName>,
     /// Ids of files that were submitted among many others.
-    pub(super) files: Vec<String>,
+    pub(super) files: Vec<ItemId>,
     /// Some files of this call are missing in the submission, so it stays open. Only the others are
     /// awaited.
     pub(super) is_incomplete: bool,
@@ -47,7 +47,7 @@ pub(super) struct Tally {
     pub(super) items: RunOutcome,
     pub(super) unrouted: u64,
     /// Name of a submission to which more items may be added.
-    open: Option<String>,
+    open: Option<RunName>,
 }
 
 impl QueueCommand {
@@ -128,8 +128,8 @@ impl QueueCommand {
 
     /// Prints the first dead-lettered items with the cause of each, and the stages that wait for them.
     async fn name_failed_items(&self, awaited: &Awaited) -> Result<()> {
-        let files: BTreeSet<&String> = awaited.files.iter().collect();
-        let mut runs: Vec<Option<String>> = awaited.runs.iter().cloned().map(Some).collect();
+        let files: BTreeSet<&ItemId> = awaited.files.iter().collect();
+        let mut runs: Vec<Option<RunName>> = awaited.runs.iter().cloned().map(Some).collect();
         if !files.is_empty() {
             // These files can belong to any submission.
             runs = vec![None];
@@ -182,7 +182,7 @@ impl QueueCommand {
 
     /// Sends the notification that `submit --notify` requests.
     async fn notify(target: &Target, awaited: &Awaited, tally: &Tally) {
-        let run = awaited.runs.first().map_or("", String::as_str);
+        let run = awaited.runs.first().map_or("", RunName::as_str);
         let items = &tally.items;
         let event = Event::of_submission(run, items.done, items.dead, items.cancelled);
         if let Err(error) = send_with_retries(target, &event).await {
@@ -231,7 +231,7 @@ impl QueueCommand {
     }
 
     /// Queries the progress of submitted files. Returns `None` for queues of earlier versions, which lack this request.
-    pub(super) async fn known(&self, ids: Vec<String>) -> Result<Option<Vec<KnownItem>>> {
+    pub(super) async fn known(&self, ids: Vec<ItemId>) -> Result<Option<Vec<KnownItem>>> {
         let reply = self.ask_with_retries(&ask::Known(ids)).await;
         Ok(unless_refused(reply)?.map(|known| known.submitted))
     }

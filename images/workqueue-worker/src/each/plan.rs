@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use command_quoting::NameInProgram;
 use queue::name::{decoded_path, encoded_path, hash};
-use queue::{Content, File, Item, Meta, Submitted, Version};
+use queue::{Content, File, Item, ItemId, Meta, Submitted, Version};
 
 use super::Each;
 use super::results::{self, NamedOutputs};
@@ -28,7 +28,7 @@ const NAME_IN_ID_BYTES_MAX: usize = 1024 - 17;
 
 /// A file or a row. A run keeps all of them in memory, so items and paths are derived on demand.
 pub(crate) struct Planned {
-    pub(crate) id: Box<str>,
+    pub(crate) id: ItemId,
     input: Input,
     /// The file has not changed for a while, so no other program is writing it.
     pub(crate) at_rest: bool,
@@ -134,12 +134,12 @@ impl Each {
             let mut current = self.known.lock();
             current.remove(&hash(&planned.id));
             current.insert(hash(&id));
-            planned.id = id.into();
+            planned.id = id;
         }
     }
 
     /// Notes that this version of an input exists, and returns its id.
-    fn register(&self, name: &str, version: &str) -> Box<str> {
+    fn register(&self, name: &str, version: &str) -> ItemId {
         // Another command makes other outputs.
         let id = item_id(name, &format!("{version} {:?}", self.command));
         self.known.lock().insert(hash(&id));
@@ -188,7 +188,7 @@ impl Each {
             }
         };
         Submitted {
-            id: planned.id.to_string(),
+            id: planned.id.clone(),
             files: vec![File {
                 name: self.name(planned).to_owned(),
                 size,

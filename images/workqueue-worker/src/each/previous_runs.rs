@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use queue::name::{decoded, hash};
-use queue::{Choice, IDS_MAX, Item, Page, State, ask};
+use queue::{Choice, IDS_MAX, Item, ItemId, Page, State, ask};
 use timestamps::WallMs;
 
 use super::{Each, Planned};
@@ -16,8 +16,8 @@ use crate::server::broker::Broker;
 
 /// Cancels the unfinished items of inputs that are gone, have changed, or were for another command.
 pub(crate) async fn forget_others(planned: &[Planned], broker: &Broker) -> Result<()> {
-    let wanted: BTreeSet<&str> = planned.iter().map(|it| &*it.id).collect();
-    cancel_others(broker, |item| wanted.contains(item.id.as_str())).await
+    let wanted: BTreeSet<&ItemId> = planned.iter().map(|it| &it.id).collect();
+    cancel_others(broker, |item| wanted.contains(&item.id)).await
 }
 
 /// Gives new ids to the files that have the name, size and time of a known file, but other content.
@@ -30,15 +30,15 @@ pub(crate) fn compare_with_known(
         return Ok(());
     }
     for files in planned.chunks_mut(IDS_MAX) {
-        let ids = files.iter().map(|file| file.id.to_string()).collect();
-        let known: BTreeMap<String, String> = broker
+        let ids = files.iter().map(|file| file.id.clone()).collect();
+        let known: BTreeMap<ItemId, String> = broker
             .ask_blocking(ask::Known(ids))?
             .submitted
             .into_iter()
             .map(|it| (it.id, it.fingerprint))
             .collect();
         for file in files {
-            if let Some(fingerprint) = known.get(&*file.id).and_then(|it| Fingerprint::parse(it)) {
+            if let Some(fingerprint) = known.get(&file.id).and_then(|it| Fingerprint::parse(it)) {
                 each.distinguish(file, fingerprint);
             }
         }
@@ -63,14 +63,14 @@ pub(crate) fn command_since(each: &Each, state: &Path, now: WallMs) -> Result<Wa
 /// The number of items in a state that belong to other inputs or versions. This call may overwrite their outputs.
 pub(crate) fn count_others(planned: &[Planned], broker: &Broker, state: State) -> Result<u64> {
     // A file that is still being written gets another id.
-    let wanted: BTreeSet<&str> = planned
+    let wanted: BTreeSet<&ItemId> = planned
         .iter()
         .filter(|it| it.at_rest)
-        .map(|it| &*it.id)
+        .map(|it| &it.id)
         .collect();
     let mut count = 0;
     for items in pages(broker, state) {
-        let is_other = |item: &&Item| !wanted.contains(item.id.as_str());
+        let is_other = |item: &&Item| !wanted.contains(&item.id);
         count += items?.iter().filter(is_other).count() as u64;
     }
     Ok(count)
@@ -93,7 +93,11 @@ pub(crate) fn name_crashing_items(each: &Each, broker: &Broker) -> Result<()> {
     for items in pages(broker, State::Dead) {
         let has_crashed_earlier = |item: &&Item| each.keeps_crashing(item) && !each.has_run(item);
         for item in items?.iter().filter(has_crashed_earlier) {
-            let name = decoded(item.files.first().map_or(&item.id, |file| &file.name));
+            let name = decoded(
+                item.files
+                    .first()
+                    .map_or(item.id.as_str(), |file| &file.name),
+            );
             each.display.message(&format!(
                 "{} failed: the run was killed {} times during this item, perhaps at the memory limit; \
                  raise the limit or lower --jobs, and repeat the call",

@@ -55,7 +55,7 @@ macro_rules! calls {
         /// All calls, for the server and its OpenAPI document.
         pub(crate) const CALLS: &[Call] = &[$(
             Call::$method($path, Scope::$scope, $about, |_received| {
-                $(let $name = _received.name.clone();)?
+                $(let $name = _received.name.as_str().into();)?
                 $(let $($arguments)+ = <$encoding>::read(_received)?;)?
                 Ok($($request)+)
             })
@@ -68,7 +68,7 @@ macro_rules! calls {
         pub(crate) fn sent(request: Request) -> Option<(&'static str, Vec<String>, Value)> {
             match request {
                 $($($request)+ $(if $condition)? => {
-                    let path = path_parts($path, None $(.or(Some($name)))?);
+                    let path = path_parts($path, None $(.or(Some($name.to_string())))?);
                     let arguments = None $(.or(Some(<$encoding>::write($($arguments)+))))?;
                     Some((stringify!($method), path, arguments.unwrap_or(Value::Null)))
                 })+

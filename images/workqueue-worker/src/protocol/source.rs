@@ -78,7 +78,7 @@ pub(crate) fn is_held<A: Ask<Reply = Held> + Clone>(
         match pending.blocking_reply() {
             Ok(Held { held }) => return held == [true],
             Err(AskError::Unavailable(error)) => {
-                warn!(target: LOG_TARGET, item = item.id, %error, "the queue does not respond; keeping the result and \
+                warn!(target: LOG_TARGET, item = item.id.as_str(), %error, "the queue does not respond; keeping the result and \
                                                trying again");
                 #[expect(clippy::disallowed_methods, reason = "backoff before a retry")]
                 thread::sleep(RETRY);

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 
+use queue::ItemId;
 use queue::name::hash;
 use ring::digest::{Context, SHA256};
 
@@ -28,9 +29,9 @@ pub(crate) struct FileContent {
     digest: Option<Digest>,
 }
 
-/// The id of one version of an input. It has no spare capacity, because a call keeps all ids in memory.
-pub(crate) fn input_id(name: &str, version: &str) -> String {
-    [name, &format!("@{:016x}", hash(version))].concat()
+/// The id of one version of an input.
+pub(crate) fn input_id(name: &str, version: &str) -> ItemId {
+    [name, &format!("@{:016x}", hash(version))].concat().into()
 }
 
 // === impl Digest ===
@@ -49,7 +50,7 @@ impl Digest {
     }
 
     /// The id of an input with this content. `version` has all else that distinguishes inputs of this name.
-    pub(crate) fn id(self, name: &str, version: &str) -> String {
+    pub(crate) fn id(self, name: &str, version: &str) -> ItemId {
         input_id(name, &format!("{version} {}", self.0))
     }
 }
@@ -92,9 +93,9 @@ impl FileContent {
     pub(crate) fn distinguish(
         &mut self,
         path: &Path,
-        id: &str,
+        id: &ItemId,
         known: Fingerprint,
-    ) -> Option<String> {
+    ) -> Option<ItemId> {
         let digest = if known.stamp == self.stamp {
             known.digest
         } else {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use queue::name::{decoded_path, is_inside};
-use queue::{IDS_MAX, PublishedFile, PublishedQuery, ask};
+use queue::{IDS_MAX, ItemId, PublishedFile, PublishedQuery, ask};
 use timestamps::WallMs;
 
 use super::requests::Queue;
@@ -21,13 +21,13 @@ pub(crate) struct Obsolete(BTreeMap<PathBuf, PublishedFile>);
 
 impl Obsolete {
     /// Finds the obsolete outputs of the inputs `ids`. Relative output directories start at `base`.
-    pub(crate) async fn find(queue: &impl Queue, ids: &[&str], base: &Path) -> Result<Self> {
+    pub(crate) async fn find(queue: &impl Queue, ids: &[&ItemId], base: &Path) -> Result<Self> {
         let path_of = |file: &PublishedFile| {
             base.join(decoded_path(&file.directory))
                 .join(decoded_path(&file.name))
         };
-        let query = |ids: &[&str], current| {
-            let ids = ids.iter().map(ToString::to_string).collect();
+        let query = |ids: &[&ItemId], current| {
+            let ids = ids.iter().copied().cloned().collect();
             ask::Published(PublishedQuery { ids, current })
         };
 

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use queue::ask::Ask;
-use queue::{Choice, Item, State, ask};
+use queue::{Choice, Item, ItemId, State, ask};
 
 use crate::protocol::reply::ReplyTo;
 use crate::server::broker::Broker;
@@ -51,7 +51,7 @@ pub(crate) async fn select(
     queue: &impl Queue,
     choice: Choice,
     mut is_selected: impl FnMut(&Item) -> bool,
-) -> Result<Vec<String>> {
+) -> Result<Vec<ItemId>> {
     let mut ids = Vec::new();
     let visit = |item| {
         if is_selected(&item) {

@@ -575,7 +575,7 @@ impl ItemPaths<'_> {
             "out" => self.output.into(),
             "out." => self.output.with_extension("").into(),
             "out_dir" => self.output_dir.into(),
-            "id" => (&self.item.id).into(),
+            "id" => self.item.id.as_str().into(),
             "name" => self.input.file_name()?.into(),
             "name." => self.input.file_stem()?.into(),
             name => pipeline::text(&self.item.meta, name.strip_prefix("meta.")?).into(),
@@ -595,7 +595,7 @@ pub(crate) fn keep_log(item: &Item, dir: &Path, source: &dyn Source) -> Option<S
         Err(error) => {
             tracing::warn!(
                 target: LOG_TARGET,
-                item = item.id,
+                item = item.id.as_str(),
                 error = format!("{error:#}"),
                 "storing the output of a command failed; this output will be missing in `logs`"
             );

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
+use crate::id::{ItemId, RunName};
 use crate::list::{Element, List};
 
 /// Metadata of an item or a file: names with any JSON values.
@@ -69,17 +70,17 @@ pub enum State {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct Item {
     /// Unique id of the item.
-    pub id: String,
+    pub id: ItemId,
     /// Name of the stage.
     pub stage: String,
     /// Name of the submission to which the item belongs.
-    pub run: String,
+    pub run: RunName,
     /// Earlier submissions that named the same input while it was unfinished. They count the item
     /// too, and their `reduce` stages get its results.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub shared_with: Vec<String>,
+    pub shared_with: Vec<RunName>,
     /// Id of the submitted item from which this item came.
-    pub root: String,
+    pub root: ItemId,
     /// Default name of the output if the item has several input files.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
@@ -213,11 +214,11 @@ impl Item {
     }
 
     /// Names of all submissions to which the item belongs, beginning with the earliest.
-    pub(crate) fn runs(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn runs(&self) -> impl Iterator<Item = &RunName> {
         self.shared_with.iter().chain([&self.run])
     }
 
-    pub(crate) fn belongs_to(&self, run: &str) -> bool {
+    pub(crate) fn belongs_to(&self, run: &RunName) -> bool {
         self.runs().any(|name| name == run)
     }
 
@@ -289,9 +290,9 @@ pub struct Origin {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct Part {
     /// Unique id. It begins with the id of the item that made the files.
-    pub id: String,
+    pub id: ItemId,
     /// Id of the submitted item from which the files came.
-    pub root: String,
+    pub root: ItemId,
     /// Position among all parts with the same `root`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub place: String,

@@ -10,6 +10,7 @@
 
 pub mod pipeline;
 
+mod id;
 mod item;
 mod list;
 mod machine;
@@ -19,6 +20,7 @@ pub mod records;
 pub mod exact;
 pub mod name;
 
+pub use id::{ItemId, RunName};
 pub use item::{
     Content, Epoch, Failure, File, Item, Meta, Origin, Part, Run, ShapeId, State, Usage, Verdict,
 };

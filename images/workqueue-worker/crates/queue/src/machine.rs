@@ -16,6 +16,7 @@ mod adoption;
 pub mod ask;
 mod cache;
 mod causes;
+mod changed_runs;
 mod claim;
 mod earlier_outputs;
 mod events;
@@ -36,19 +37,21 @@ mod replay;
 mod report;
 mod requeue;
 mod reuse;
+mod routing;
 mod select;
 mod shapes;
 mod stage_record;
+mod stage_table;
 mod status;
+mod summary;
 mod versions;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
 pub use ask::Request;
@@ -62,11 +65,16 @@ pub use message::{
     Version,
 };
 
+use self::changed_runs::ChangedRuns;
 use self::key::StageNumber;
 use self::leases::{Lease, Leases};
+use self::routing::RoutingNotes;
 use self::stage_record::StageRecord;
-use crate::item::{Content, Epoch, Failure, File, Group, Item, Part, Run, ShapeId, State, Verdict};
-use crate::pipeline::{Kind, Pipeline};
+use self::stage_table::StageTable;
+use self::summary::Summary;
+use crate::id::{ItemId, RunName};
+use crate::item::{Content, Epoch, Failure, File, Group, Item, Part, Run, State, Verdict};
+use crate::pipeline::{Kind, Pipeline, StagePosition};
 use crate::records::{INCOMPLETE, Records};
 
 #[cfg(test)]
@@ -85,23 +93,14 @@ const ID_BYTES_MAX: usize = 1024;
 /// The queue of one pipeline, as far as it is kept in memory. The items are in the records.
 pub struct Queue {
     pipeline: Arc<Pipeline>,
-    /// For each stage: the `join` and `reduce` stages after it.
-    gathers: Vec<Vec<usize>>,
-    /// The number of each stage in the records. Removed stages that have items follow those of the pipeline.
-    numbers: Vec<StageNumber>,
-    /// The version of each stage, with which its results are marked.
-    versions: Vec<String>,
+    stages: StageTable,
     shapes: shapes::Shapes,
     summary: Summary,
     /// The summary as it was last written.
     saved: Summary,
-    /// Submissions that changed since the last [`Queue::save`].
-    runs: BTreeMap<String, Run>,
+    runs: ChangedRuns,
     leases: Leases,
-    /// Names of `split` stages that had no route for a file of the item that is being passed on.
-    unrouted: Vec<String>,
-    /// Whether a file of the item that is being passed on was dropped, because a result of another shape has its place.
-    has_dropped_file: bool,
+    routing: RoutingNotes,
     causes: causes::CauseIndex,
     cache: cache::ReduceCache,
     /// Number of the last event for `notify` since the start.
@@ -147,32 +146,6 @@ pub struct Counters {
     pub done: u64,
 }
 
-/// The record with the counters and clocks of the whole queue.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-struct Summary {
-    /// Number of the last item.
-    next: u64,
-    /// The latest time that the queue has seen. After a restart, time continues from here, even if the
-    /// clock was set back.
-    #[serde(rename = "now_ms")]
-    now: WallMs,
-    /// All stages that the queue has ever had. The position of a stage is its number in the records.
-    stages: Vec<StageRecord>,
-    /// New items begin with this epoch. An item that is made again has the id of the one before it, and
-    /// must not accept the report of a worker that still has the old one.
-    #[serde(default)]
-    epoch_min: Epoch,
-    /// Number of events that were not delivered yet.
-    #[serde(default)]
-    events: u64,
-    /// The shape of the pipeline that was last in use. Earlier releases do not store it.
-    #[serde(default)]
-    shape: Option<ShapeId>,
-    /// Items that ended before this time may have expired.
-    #[serde(rename = "expired_ms", default)]
-    expired_before: WallMs,
-}
-
 /// The queue with its records and the time, while it handles requests.
 struct Transaction<'a> {
     queue: &'a mut Queue,
@@ -190,32 +163,26 @@ impl Queue {
     pub fn open(records: &mut dyn Records, pipeline: Pipeline, now: WallMs) -> Result<Self> {
         ensure!(records.get(INCOMPLETE)?.is_none(), IMPORT_UNFINISHED);
         let mut summary: Summary = read(records, SUMMARY_KEY)?.unwrap_or_default();
-        summary.now = summary.now.max(now);
-        let mut numbers = Vec::new();
-        for stage in &pipeline.stages {
-            numbers.push(summary.number_of(&stage.name)?);
-        }
+        let now = summary.advance_to(now);
+        let stages = StageTable::new(&pipeline, |name| summary.number_of(name))?;
         let mut queue = Self {
-            shapes: shapes::Shapes::read(records, &pipeline, summary.shape)?,
-            has_dropped_file: false,
-            versions: pipeline.stage_versions(),
-            gathers: pipeline.gathers_after(),
+            shapes: shapes::Shapes::read(records, &pipeline, summary.shape())?,
+
             pipeline: Arc::new(pipeline),
-            numbers,
+            stages,
             // This process must deliver the events that an earlier one has left.
-            last_event: summary.events,
+            last_event: summary.events(),
             summary,
             saved: Summary::default(),
-            runs: BTreeMap::new(),
+            runs: ChangedRuns::default(),
             leases: Leases::default(),
-            unrouted: Vec::new(),
+            routing: RoutingNotes::default(),
             causes: causes::CauseIndex::default(),
             cache: cache::ReduceCache::default(),
             counters: Counters::default(),
             timings: Vec::new(),
         };
 
-        let now = queue.summary.now;
         queue.restart_leases(records, now)?;
         if !queue.pipeline.discards_unfinished {
             queue.refuse_lost_stages()?;
@@ -229,10 +196,10 @@ impl Queue {
 
     /// Begins the leases of all items again that workers have. Their last renewals are not stored.
     fn restart_leases(&mut self, records: &dyn Records, now: WallMs) -> Result<()> {
-        for stage in 0..self.numbers.len() {
-            let [from, to] = key::items_in_state(self.numbers[stage], State::Leased, "");
+        for stage in self.stages.positions() {
+            let [from, to] = key::items_in_state(self.stages.number(stage), State::Leased, "");
             for (_, id) in records.scan(&from, &to, usize::MAX)? {
-                let id = String::from_utf8(id)?;
+                let id = key::read_id(&id)?;
                 let item: Item = read(records, &key::item(&id))?.context(MISSING_ITEM)?;
                 self.lease(stage, item, now);
             }
@@ -250,10 +217,10 @@ impl Queue {
 
     /// Fails if a removed stage has unfinished items, because these would wait for ever.
     fn refuse_lost_stages(&self) -> Result<()> {
-        for record in &self.summary.stages {
+        for (_, record) in self.summary.stages() {
             let name = &record.name;
             let unfinished = record.unfinished();
-            let is_removed = self.pipeline.index(name).is_none();
+            let is_removed = self.pipeline.position(name).is_none();
             ensure!(
                 !is_removed || unfinished == 0,
                 "stage {name} was removed from the pipeline, but has {unfinished} unfinished items; \
@@ -265,10 +232,10 @@ impl Queue {
 
     /// Fails if a stage has collected files, but is not a `join` or `reduce` any more. The files would be lost.
     fn refuse_lost_groups(&self, records: &dyn Records) -> Result<()> {
-        for (number, record) in StageNumber::all().zip(&self.summary.stages) {
+        for (number, record) in self.summary.stages() {
             let name = &record.name;
-            let stage = self.pipeline.index(name);
-            let kind = stage.map(|stage| &self.pipeline.stages[stage].kind);
+            let stage = self.pipeline.position(name);
+            let kind = stage.map(|stage| &self.pipeline[stage].kind);
             if matches!(kind, Some(Kind::Gather { .. })) {
                 continue;
             }
@@ -292,7 +259,7 @@ impl Queue {
     /// The latest time that the queue has seen.
     #[must_use]
     pub fn now(&self) -> WallMs {
-        self.summary.now
+        self.summary.now()
     }
 
     /// Handles requests in one transaction, and then gives items to waiting workers. After an error, the
@@ -307,8 +274,7 @@ impl Queue {
         waiting: impl IntoIterator<Item = &'c Claim>,
         now: WallMs,
     ) -> Result<TransactionResult> {
-        let now = self.summary.now.max(now);
-        self.summary.now = now;
+        let now = self.summary.advance_to(now);
         self.transaction(records, now).handle_due_items()?;
 
         let mut done = TransactionResult::default();
@@ -390,7 +356,7 @@ impl Queue {
                 None => Reply::Refused(format!("there is no submission {name}")),
             }),
             Request::Causes => transaction.causes().map(Reply::Causes),
-            Request::Runs(after) => transaction.runs(after.as_deref()).map(Reply::Runs),
+            Request::Runs(after) => transaction.runs(after.as_ref()).map(Reply::Runs),
             Request::Known(ids) => transaction.known(&ids),
             Request::Published(query) => transaction.published(&query),
             Request::Check => transaction.check(),
@@ -437,15 +403,15 @@ impl Queue {
 
     /// Writes the changes that are only in memory.
     fn save(&mut self, records: &mut dyn Records) -> Result<()> {
-        for (name, mut run) in std::mem::take(&mut self.runs) {
+        for (name, mut run) in self.runs.take_all() {
             self.notify_of_run(records, &name, &mut run)?;
             write(records, &key::run(&name), &run)?;
         }
         // An unused queue has only its summary, so that `import` takes it for empty.
-        if self.summary.next > 0 {
+        if self.summary.is_used() {
             self.shapes.save(records)?;
         }
-        self.saved.now = self.summary.now;
+        self.saved.advance_to(self.summary.now());
         // A change of the time alone is not written.
         if self.saved != self.summary {
             self.saved = self.summary.clone();
@@ -458,10 +424,10 @@ impl Queue {
     fn next_due(&self, records: &dyn Records) -> Result<Option<WallMs>> {
         let mut due_times = Vec::new();
         due_times.extend(self.leases.next_end());
-        for (stage, number) in self.pipeline.stages.iter().zip(&self.numbers) {
-            let record = &self.summary.stages[number.index()];
+        for (at, stage) in self.pipeline.iter() {
+            let record = self.record(at);
             if record.count(State::Delayed) > 0 {
-                let [from, to] = key::items_in_state(*number, State::Delayed, "");
+                let [from, to] = key::items_in_state(self.stages.number(at), State::Delayed, "");
                 let next_item = records.scan(&from, &to, 1)?.pop();
                 due_times.extend(next_item.map(|(key, _)| WallMs::new(key::order(&key))));
             }
@@ -478,15 +444,18 @@ impl Queue {
 
     /// Whether an item is ready to start.
     fn has_ready(&self) -> bool {
-        self.numbers.iter().any(|number| {
-            let record = &self.summary.stages[number.index()];
-            record.count(State::Ready) > 0
-        })
+        self.stages
+            .positions()
+            .any(|at| self.record(at).count(State::Ready) > 0)
+    }
+
+    fn record(&self, stage: StagePosition) -> &StageRecord {
+        self.summary.stage(self.stages.number(stage))
     }
 
     /// The item with this id, if a worker has it with this epoch.
     #[must_use]
-    pub fn leased_item(&self, id: &str, epoch: Epoch) -> Option<&Item> {
+    pub fn leased_item(&self, id: &ItemId, epoch: Epoch) -> Option<&Item> {
         let item = &self.leases.get(id)?.item;
         (item.epoch == epoch).then_some(item)
     }
@@ -499,7 +468,7 @@ impl Queue {
     }
 
     /// Begins the lease of an item that a worker has.
-    fn lease(&mut self, stage: usize, item: Item, now: WallMs) {
+    fn lease(&mut self, stage: StagePosition, item: Item, now: WallMs) {
         let lease = Lease {
             stage,
             item,
@@ -511,23 +480,8 @@ impl Queue {
 
     /// Stores a lease that ends after the time of its stage.
     fn extend(&mut self, lease: Lease, now: WallMs) {
-        let until = now + self.pipeline.stages[lease.stage].lease();
+        let until = now + self.pipeline[lease.stage].lease();
         self.leases.insert(lease, until);
-    }
-}
-
-// === impl Summary ===
-
-impl Summary {
-    /// The number of a stage in the records. A new stage gets the next one.
-    fn number_of(&mut self, name: &str) -> Result<StageNumber> {
-        let known = self.stages.iter().position(|record| record.name == name);
-        let number = known.unwrap_or(self.stages.len());
-        if known.is_none() {
-            self.stages.push(StageRecord::new(name));
-        }
-        StageNumber::at(number)
-            .context("the queue has used all 65536 names of stages, including removed ones; reuse a name, or start a new queue")
     }
 }
 
@@ -539,7 +493,7 @@ impl Summary {
 /// The records cannot be read.
 pub fn has_had_items(records: &dyn Records) -> Result<bool> {
     let summary: Option<Summary> = read(records, SUMMARY_KEY)?;
-    Ok(summary.is_some_and(|summary| summary.next > 0))
+    Ok(summary.is_some_and(|summary| summary.is_used()))
 }
 
 /// Whether the stage with this number has a group that holds parts and waits for more.
@@ -574,24 +528,18 @@ fn write(records: &mut dyn Records, key: &[u8], value: &impl Serialize) -> Resul
 }
 
 impl Transaction<'_> {
-    fn item(&self, id: &str) -> Result<Option<Item>> {
+    fn item(&self, id: &ItemId) -> Result<Option<Item>> {
         read(self.records, &key::item(id))
     }
 
     /// The item that an entry of the index names.
     fn indexed_item(&self, id: &[u8]) -> Result<Item> {
-        self.item(str::from_utf8(id)?)?.context(MISSING_ITEM)
+        self.item(&key::read_id(id)?)?.context(MISSING_ITEM)
     }
 
     /// The record of a submission, to change it.
-    fn run(&mut self, name: &str) -> Result<Option<&mut Run>> {
-        if !self.queue.runs.contains_key(name) {
-            let Some(run) = read(self.records, &key::run(name))? else {
-                return Ok(None);
-            };
-            self.queue.runs.insert(name.to_owned(), run);
-        }
-        Ok(self.queue.runs.get_mut(name))
+    fn run(&mut self, name: &RunName) -> Result<Option<&mut Run>> {
+        self.queue.runs.get_mut(self.records, name)
     }
 
     /// Changes the records of all submissions to which an item belongs.
@@ -618,34 +566,38 @@ impl Transaction<'_> {
 
     /// A number that is higher than all earlier ones.
     fn next_sequence(&mut self) -> u64 {
-        self.queue.summary.next += 1;
-        self.queue.summary.next
+        self.queue.summary.next_sequence()
     }
 
-    fn number(&self, stage: usize) -> StageNumber {
-        self.queue.numbers[stage]
+    fn number(&self, stage: StagePosition) -> StageNumber {
+        self.queue.stages.number(stage)
     }
 
-    fn stage_record(&mut self, stage: usize) -> &mut StageRecord {
-        &mut self.queue.summary.stages[self.queue.numbers[stage].index()]
+    fn stage_record(&mut self, stage: StagePosition) -> &mut StageRecord {
+        self.queue
+            .summary
+            .stage_mut(self.queue.stages.number(stage))
     }
 
     /// Position of an item's stage. Returns `None` if the pipeline has no such stage.
-    fn stage_of(&self, item: &Item) -> Option<usize> {
-        self.queue.pipeline.index(&item.stage)
+    fn stage_of(&self, item: &Item) -> Option<StagePosition> {
+        self.queue.pipeline.position(&item.stage)
     }
 
     /// Position of an item's stage, also if that stage was removed from the pipeline.
-    fn position_of(&self, item: &Item) -> Option<usize> {
-        (0..self.queue.numbers.len()).find(|&at| self.stage_name(at) == item.stage)
+    fn position_of(&self, item: &Item) -> Option<StagePosition> {
+        self.queue
+            .stages
+            .positions()
+            .find(|&at| self.stage_name(at) == item.stage)
     }
 
-    fn stage_name(&self, stage: usize) -> &str {
-        &self.queue.summary.stages[self.number(stage).index()].name
+    fn stage_name(&self, stage: StagePosition) -> &str {
+        &self.queue.record(stage).name
     }
 
     /// Removes an item that is finished.
-    fn forget(&mut self, stage: usize, item: &Item) -> Result<()> {
+    fn forget(&mut self, stage: StagePosition, item: &Item) -> Result<()> {
         self.queue.cache.forget_item(&item.id);
         if item.state == State::Dead {
             let number = self.number(stage);
@@ -661,15 +613,18 @@ impl Transaction<'_> {
     /// Takes the files of an item that no route has taken out of the numbers of their stages.
     fn forget_unrouted(&mut self, item: &Item) {
         for name in &item.unrouted {
-            let mut stages = self.queue.summary.stages.iter_mut();
-            if let Some(stage_record) = stages.find(|stage_record| stage_record.name == *name) {
-                stage_record.unrouted = stage_record.unrouted.saturating_sub(1);
-            }
+            self.queue.summary.forget_unrouted(name);
         }
     }
 
     /// Puts an item into a state, at the position `order` among the items in this state.
-    fn set_state(&mut self, stage: usize, item: &mut Item, state: State, order: u64) -> Result<()> {
+    fn set_state(
+        &mut self,
+        stage: StagePosition,
+        item: &mut Item,
+        state: State,
+        order: u64,
+    ) -> Result<()> {
         self.queue.cache.forget_item(&item.id);
         let number = self.number(stage);
         if item.changed_at > WallMs::ZERO {
@@ -688,7 +643,10 @@ impl Transaction<'_> {
         // The pipeline may change while a command runs.
         let has_version = item.state == State::Leased && !item.made_by.is_empty();
         if state == State::Leased || (state == State::Done && !has_version) {
-            item.made_by.clone_from(&self.queue.versions[stage]);
+            self.queue
+                .stages
+                .version(stage)
+                .clone_into(&mut item.made_by);
         }
         item.state = state;
         item.order = order;

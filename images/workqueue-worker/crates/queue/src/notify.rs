@@ -23,6 +23,10 @@ pub enum Target {
     Webhook(String),
 }
 
+/// Identifies an event that waits for its delivery. A later event has a higher number.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct EventNumber(pub(crate) u64);
+
 /// Something that users want to know.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct Event {

@@ -9,10 +9,12 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
+pub use self::position::StagePosition;
 use crate::item::{Item, Meta};
 use crate::name::hash;
 use crate::notify::Notify;
 
+mod position;
 pub(crate) mod shape;
 mod version;
 
@@ -285,42 +287,37 @@ impl Pipeline {
         }
     }
 
-    /// Position of the stage with this name.
-    #[must_use]
-    pub fn index(&self, name: &str) -> Option<usize> {
-        self.stages.iter().position(|stage| stage.name == name)
-    }
-
     /// The stages that get the files of a stage, or of one of its ports.
     pub fn takers<'a>(
         &'a self,
-        stage: usize,
+        stage: StagePosition,
         port: Option<&'a str>,
-    ) -> impl Iterator<Item = usize> + 'a {
-        let name = self.stages.get(stage).map(|stage| stage.name.as_str());
+    ) -> impl Iterator<Item = StagePosition> + 'a {
+        let name = self.get(stage).map(|stage| stage.name.as_str());
         let takes =
             move |need: &Need| Some(need.stage.as_str()) == name && need.port.as_deref() == port;
-        (0..self.stages.len()).filter(move |&at| self.stages[at].needs.iter().any(takes))
+        self.positions()
+            .filter(move |&at| self[at].needs.iter().any(takes))
     }
 
     /// The stages that get submitted files.
-    pub fn entries(&self) -> impl Iterator<Item = usize> + '_ {
-        (0..self.stages.len()).filter(|&at| self.stages[at].needs.is_empty())
+    pub fn entries(&self) -> impl Iterator<Item = StagePosition> + '_ {
+        self.positions().filter(|&at| self[at].needs.is_empty())
     }
 
     /// For each stage: the `join` and `reduce` stages after it, in their order.
     #[must_use]
-    pub fn gathers_after(&self) -> Vec<Vec<usize>> {
+    pub fn gathers_after(&self) -> Vec<Vec<StagePosition>> {
         let mut after = vec![BTreeSet::new(); self.stages.len()];
         // The last stages come first, so that the set of each later stage is complete.
-        for (from, stage) in self.stages.iter().enumerate().rev() {
-            for (to, later) in self.stages.iter().enumerate().skip(from + 1) {
+        for (from, stage) in self.iter().rev() {
+            for (to, later) in self.after(from) {
                 if later.needs.iter().any(|need| need.stage == stage.name) {
-                    let mut gathers = after[to].clone();
+                    let mut gathers = after[to.index()].clone();
                     if let Kind::Gather { .. } = later.kind {
                         gathers.insert(to);
                     }
-                    after[from].extend(gathers);
+                    after[from.index()].extend(gathers);
                 }
             }
         }
@@ -330,11 +327,11 @@ impl Pipeline {
 
     /// Whether this stage, or one of the stages `gathers` after it, collects files in the order of bytes.
     #[must_use]
-    pub fn needs_byte_order(&self, stage: usize, gathers: &[usize]) -> bool {
+    pub fn needs_byte_order(&self, stage: StagePosition, gathers: &[StagePosition]) -> bool {
         gathers
             .iter()
             .chain([&stage])
-            .any(|&at| self.stages[at].order == Order::Bytes)
+            .any(|&at| self[at].order == Order::Bytes)
     }
 }
 
@@ -389,8 +386,8 @@ impl Property {
     pub fn of(&self, item: &Item) -> String {
         match self {
             Self::Name => item.input_name().to_owned(),
-            Self::Root => item.root.clone(),
-            Self::Run => item.run.clone(),
+            Self::Root => item.root.to_string(),
+            Self::Run => item.run.to_string(),
             Self::Meta(name) => text(&item.meta, name),
         }
     }

@@ -5,8 +5,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use queue::StageStatus;
 use queue::pipeline::Pipeline;
+use queue::{RunName, StageStatus};
 use serde::{Deserialize, Serialize};
 
 use crate::cli::inputs::Input;
@@ -23,7 +23,7 @@ pub(super) struct LastCall {
 pub(super) struct Success {
     key: u64,
     /// The submissions that have the results.
-    pub(super) runs: Vec<String>,
+    pub(super) runs: Vec<RunName>,
     /// The status of the queue, which shows whether it has lost items since.
     pub(super) stages: Vec<StageStatus>,
     done: u64,
@@ -58,7 +58,7 @@ impl LastCall {
 
     pub(super) fn remember(
         &self,
-        runs: &[String],
+        runs: &[RunName],
         tally: &Tally,
         stages: Vec<StageStatus>,
     ) -> Result<()> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Command;
 use management::help;
-use queue::Choice;
+use queue::{Choice, ItemId, RunName};
 
 use super::SubmitArgs;
 use super::output::OutputArgs;
@@ -54,7 +54,7 @@ pub(crate) struct WaitArgs {
     output: OutputArgs,
     /// Name of the submission, as printed by `submit`
     #[arg(value_name = "RUN")]
-    pub(crate) run: String,
+    pub(crate) run: RunName,
     /// Stop waiting after this time, with exit code 124
     #[arg(long, value_name = "DURATION", value_parser = management::duration::parse)]
     pub(crate) timeout: Option<Duration>,
@@ -67,13 +67,13 @@ pub(crate) struct ItemArgs {
     output: OutputArgs,
     /// Item IDs [default: all items that match the filters]
     #[arg(id = "id", num_args = 0.., value_name = "ITEM")]
-    ids: Vec<String>,
+    ids: Vec<ItemId>,
     /// Only items of this stage
     #[arg(long, value_name = "STAGE")]
     stage: Option<String>,
     /// Only items of this submission
     #[arg(long, value_name = "RUN")]
-    run: Option<String>,
+    run: Option<RunName>,
     /// Only items whose last error or output contains this text
     #[arg(long, value_name = "TEXT")]
     error: Option<String>,

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use queue::RunName;
 use queue::notify::Target;
 
 use super::output::OutputArgs;
@@ -27,7 +28,7 @@ pub(crate) struct SubmitArgs {
     pub(crate) paths: Vec<PathBuf>,
     /// Name for this submission [default: generated]
     #[arg(long, value_name = "RUN")]
-    pub(crate) run: Option<String>,
+    pub(crate) run: Option<RunName>,
     /// Wait for all items to finish. Exits with 1 if any were dead-lettered
     #[arg(long, num_args = 0)]
     pub(crate) wait: bool,

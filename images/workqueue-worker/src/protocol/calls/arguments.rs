@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU64;
 
-use queue::{Epoch, File, Outcome, Usage};
+use queue::{Epoch, File, ItemId, Outcome, Usage};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Deserialize, JsonSchema, Serialize)]
 pub(super) struct Ended<T> {
     /// Id of the item.
-    pub(super) id: String,
+    pub(super) id: ItemId,
     /// Number of the lease: the `epoch` of the item when the worker got it.
     #[schemars(with = "u64")]
     pub(super) epoch: Epoch,
@@ -59,7 +59,7 @@ pub(super) struct Named {
 #[serde(deny_unknown_fields)]
 pub(super) struct Ids {
     /// Ids of submitted items, at most 1000.
-    pub(super) ids: Vec<String>,
+    pub(super) ids: Vec<ItemId>,
 }
 
 /// Query of `/scale` and `/scale/{stage}`.

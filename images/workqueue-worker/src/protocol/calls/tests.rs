@@ -10,7 +10,7 @@ use super::*;
 #[test]
 fn the_server_reads_each_request_as_the_client_meant_it() {
     let choice = Choice {
-        ids: vec!["a/b".to_owned(), "c&d".to_owned()],
+        ids: vec!["a/b".into(), "c&d".into()],
         ..Choice::default()
     };
     let failure = Failure {
@@ -19,7 +19,7 @@ fn the_server_reads_each_request_as_the_client_meant_it() {
     };
     let report = |outcome| {
         Request::Report(vec![Report::of(
-            "x".to_owned(),
+            "x".into(),
             queue::Epoch::default().next(),
             outcome,
         )])
@@ -35,12 +35,12 @@ fn the_server_reads_each_request_as_the_client_meant_it() {
         }),
         Request::Cancel(choice.clone()),
         Request::Requeue(choice),
-        Request::Run("a b".to_owned()),
+        Request::Run("a b".into()),
         Request::Runs(None),
         Request::Collect,
         Request::Leftovers,
-        Request::Item("photos/a b>c".to_owned()),
-        Request::Known(vec!["photos/a b>c".to_owned()]),
+        Request::Item("photos/a b>c".into()),
+        Request::Known(vec!["photos/a b>c".into()]),
         Request::Pause(Pause::default()),
         Request::Pause(Pause {
             stage: None,
@@ -51,7 +51,7 @@ fn the_server_reads_each_request_as_the_client_meant_it() {
         report(Outcome::Released),
         Request::Report(vec![
             Report::of(
-                "x".to_owned(),
+                "x".into(),
                 queue::Epoch::default().next(),
                 Outcome::Released
             );

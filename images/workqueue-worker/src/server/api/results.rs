@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use management::Problem;
 use queue::name::decoded_path;
-use queue::{Content, File, ask};
+use queue::{Content, File, ItemId, ask};
 use serde::Deserialize;
 
 use super::{Api, failed, file_response};
@@ -23,7 +23,7 @@ use crate::storage::blobs::chunks;
 #[serde(deny_unknown_fields)]
 pub(super) struct ResultQuery {
     /// Id of the item.
-    item: String,
+    item: ItemId,
     /// Name of the output file.
     name: String,
 }
@@ -78,7 +78,7 @@ async fn published_file(api: &Api, stage: &str, path: &str) -> Result<Option<Pat
     let Some(pipeline) = unless_refused(reply).map_err(|error| failed(&error))? else {
         return Ok(None);
     };
-    let stage = pipeline.index(stage).map(|index| &pipeline.stages[index]);
+    let stage = pipeline.position(stage).map(|index| &pipeline[index]);
     let run = stage.and_then(|stage| stage.run.as_ref());
     let Some(dir) = run.and_then(|run| run.publish.as_deref()) else {
         return Ok(None);

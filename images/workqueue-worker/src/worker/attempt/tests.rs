@@ -11,7 +11,7 @@ use super::{AttemptDir, DIRS, ITEM, ItemPaths, within};
 #[test]
 fn placeholders_are_replaced_and_other_braces_stay() {
     let mut item = Item {
-        id: "a>b".to_owned(),
+        id: "a>b".into(),
         ..Item::default()
     };
     item.meta.insert("size".to_owned(), 7.into());

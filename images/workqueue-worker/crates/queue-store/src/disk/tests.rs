@@ -136,7 +136,7 @@ fn work(
         ..File::default()
     }];
     let items = vec![Submitted {
-        id: id.to_string(),
+        id: id.to_string().into(),
         files,
         ..Submitted::default()
     }];
@@ -146,7 +146,7 @@ fn work(
         reply
     };
     asked(Request::Submit(Submission {
-        run: "r".to_owned(),
+        run: "r".into(),
         more: true,
         items,
     }))?;

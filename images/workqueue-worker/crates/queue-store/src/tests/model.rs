@@ -117,7 +117,7 @@ fn stage(name: &str, needs: &[&str]) -> Stage {
 
 pub(super) fn submitted(id: &str) -> Submitted {
     Submitted {
-        id: id.to_owned(),
+        id: id.into(),
         files: vec![file(id)],
         ..Submitted::default()
     }

@@ -10,9 +10,9 @@ use anyhow::Result;
 
 use super::cache::{Contribution, PartCache, PartsByRoot};
 use super::gather::{Departure, GroupId, Passed};
-use super::key::StageNumber;
 use super::report::{below, following, whole};
 use super::{Item, State, Transaction, read};
+use crate::id::{ItemId, RunName};
 use crate::item::Group;
 use crate::pipeline::OnDead;
 
@@ -38,7 +38,7 @@ impl Transaction<'_> {
         for item in family {
             let item = self.enter_run(item, &like.run)?;
             if is_finished {
-                self.leave_runs(item, |name| name != like.run)?;
+                self.leave_runs(item, |name| *name != like.run)?;
             }
         }
         for Contribution { stage, part, files } in parts.take(&root.id)? {
@@ -54,7 +54,7 @@ impl Transaction<'_> {
     }
 
     /// Removes all items of an input, which starts from scratch in the open submission `run`.
-    pub(super) fn remove_family(&mut self, root: &str, run: &str) -> Result<()> {
+    pub(super) fn remove_family(&mut self, root: &ItemId, run: &RunName) -> Result<()> {
         let family = self.family(root)?;
         // The move settles the accounts of the earlier submission.
         self.move_items(&family, run)?;
@@ -62,7 +62,7 @@ impl Transaction<'_> {
     }
 
     /// Makes `run` the only submission of these items.
-    pub(super) fn move_items(&mut self, family: &[Item], run: &str) -> Result<()> {
+    pub(super) fn move_items(&mut self, family: &[Item], run: &RunName) -> Result<()> {
         for item in family {
             let item = self.enter_run(item.clone(), run)?;
             // A `reduce` that still waits for the item would lack its results.
@@ -75,12 +75,12 @@ impl Transaction<'_> {
     }
 
     /// Removes the items of the input `root`, and its groups in all stages that the queue has ever had.
-    pub(super) fn remove_items(&mut self, root: &str, family: &[Item]) -> Result<()> {
+    pub(super) fn remove_items(&mut self, root: &ItemId, family: &[Item]) -> Result<()> {
         for item in family.iter().rev() {
             self.remove(&item.id)?;
         }
         if !family.is_empty() {
-            for number in StageNumber::all().take(self.queue.summary.stages.len()) {
+            for number in self.queue.summary.stage_numbers() {
                 self.remove_group(number, root)?;
             }
         }
@@ -88,7 +88,7 @@ impl Transaction<'_> {
     }
 
     /// Counts an item in a further submission, whose `reduce` stages wait for it. Returns the changed item.
-    pub(super) fn enter_run(&mut self, mut item: Item, name: &str) -> Result<Item> {
+    pub(super) fn enter_run(&mut self, mut item: Item, name: &RunName) -> Result<Item> {
         if item.belongs_to(name) {
             return Ok(item);
         }
@@ -113,8 +113,12 @@ impl Transaction<'_> {
 
     /// Takes an item out of the chosen submissions, unless no other one would remain. They count it as done, or else
     /// as cancelled.
-    pub(super) fn leave_runs(&mut self, item: Item, leaves: impl Fn(&str) -> bool) -> Result<()> {
-        let (left, mut shared_with): (Vec<String>, Vec<String>) =
+    pub(super) fn leave_runs(
+        &mut self,
+        item: Item,
+        leaves: impl Fn(&RunName) -> bool,
+    ) -> Result<()> {
+        let (left, mut shared_with): (Vec<RunName>, Vec<RunName>) =
             item.runs().cloned().partition(|name| leaves(name));
         let Some(run) = shared_with.pop() else {
             return Ok(());
@@ -143,16 +147,17 @@ impl Transaction<'_> {
     }
 
     /// The groups of a submission's `reduce` stages that have not received the results of an item yet.
-    fn reduces_that_lack(&self, item: &Item, run: &str) -> Vec<GroupId> {
+    fn reduces_that_lack(&self, item: &Item, run: &RunName) -> Vec<GroupId> {
         let Some(stage) = self.position_of(item).filter(|_| !has_ended(item)) else {
             return Vec::new();
         };
         let mut groups = self.groups(Some(stage), item);
-        groups.retain(|id| id.scope == run && self.queue.pipeline.stages[id.stage].collects_runs());
+        groups
+            .retain(|id| id.scope == run.as_str() && self.queue.pipeline[id.stage].collects_runs());
         groups
     }
 
-    fn parts_of_run(&mut self, run: &str) -> Result<Option<PartsByRoot>> {
+    fn parts_of_run(&mut self, run: &RunName) -> Result<Option<PartsByRoot>> {
         if self.run(run)?.is_none() {
             return Ok(None);
         }
@@ -178,7 +183,7 @@ impl Transaction<'_> {
     }
 
     pub(super) fn round_prefix(&self, id: &GroupId) -> String {
-        below(&id.scope, &format!("{}:", self.stage_name(id.stage)))
+        below(&id.scope, &format!("{}:", self.stage_name(id.stage))).to_string()
     }
 
     /// All parts that a group has received: those that wait, those of its rounds, and those of its result.

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Changed, Claimed, Collected, Reply};
+use crate::id::{ItemId, RunName};
+use crate::notify::EventNumber;
 
 /// A request whose reply has a known type.
 pub trait Ask: Into<Request> {
@@ -65,7 +67,7 @@ requests! {
     /// Lists items.
     List(choice: super::Choice) -> super::Page;
     /// Returns the item with this id.
-    Item(id: String) -> Box<super::Item>;
+    Item(id: ItemId) -> Box<super::Item>;
     /// Counts the items of each stage and state.
     Status -> super::Status;
     /// Counts the workers that are needed.
@@ -75,11 +77,11 @@ requests! {
     /// Replaces the pipeline.
     Adopt(pipeline: super::Pipeline) -> Changed;
     /// Returns the progress of the submission with this name.
-    Run(name: String) -> super::Run;
+    Run(name: RunName) -> super::Run;
     /// Returns submissions, from the one after this name on.
-    Runs(after: Option<String>) -> super::RunList;
+    Runs(after: Option<RunName>) -> super::RunList;
     /// Returns the progress of the submitted items with these ids.
-    Known(ids: Vec<String>) -> super::Known;
+    Known(ids: Vec<ItemId>) -> super::Known;
     /// Lists the files that inputs have published.
     Published(query: super::PublishedQuery) -> super::Published;
     /// Returns the causes of dead-lettered items.
@@ -99,7 +101,7 @@ requests! {
     /// Returns events that were not delivered yet.
     Events -> super::Events;
     /// Removes events that were delivered. Their numbers came with [`Events`].
-    Delivered(numbers: Vec<u64>) -> Changed;
+    Delivered(numbers: Vec<EventNumber>) -> Changed;
 }
 
 /// Implements [`FromReply`] for types that have exactly one variant of [`Reply`].

@@ -11,7 +11,9 @@ use serde_json::value::RawValue;
 
 use super::report::below;
 use super::{File, Item, Part, Transaction, key};
+use crate::id::{ItemId, RunName};
 use crate::list::List;
+use crate::pipeline::StagePosition;
 
 /// Size from which the record of a `reduce` is cached. It is small in tests, so that they reach it.
 const LARGE_BYTES: usize = if cfg!(test) { 1024 } else { 256 * 1024 };
@@ -20,12 +22,12 @@ const LARGE_BYTES: usize = if cfg!(test) { 1024 } else { 256 * 1024 };
 ///
 /// A submission may have very many inputs, so the contributions of each are kept as JSON.
 #[derive(Default)]
-pub(super) struct PartsByRoot(BTreeMap<Box<str>, Vec<u8>>);
+pub(super) struct PartsByRoot(BTreeMap<ItemId, Vec<u8>>);
 
 /// Files that a stage has received.
 #[derive(Deserialize, Serialize)]
 pub(super) struct Contribution {
-    pub(super) stage: usize,
+    pub(super) stage: StagePosition,
     pub(super) part: Part,
     pub(super) files: List<File>,
 }
@@ -34,16 +36,16 @@ pub(super) struct Contribution {
 #[derive(Default)]
 pub(super) struct ReduceCache {
     /// Large items by their ids, with only their first file and part.
-    briefs: BTreeMap<String, Item>,
+    briefs: BTreeMap<ItemId, Item>,
     /// The name of an open submission, and the parts that it takes over from earlier ones.
-    parts: Option<(String, PartCache)>,
+    parts: Option<(RunName, PartCache)>,
 }
 
 /// The parts of earlier submissions, for all their stages or for one. `None` if some have expired.
 #[derive(Default)]
 pub(super) struct PartCache {
-    pub(super) by_run: BTreeMap<String, Option<PartsByRoot>>,
-    pub(super) by_stage: BTreeMap<(usize, String), Option<PartsByRoot>>,
+    pub(super) by_run: BTreeMap<RunName, Option<PartsByRoot>>,
+    pub(super) by_stage: BTreeMap<(StagePosition, RunName), Option<PartsByRoot>>,
 }
 
 // === impl PartsByRoot ===
@@ -52,22 +54,22 @@ impl PartsByRoot {
     pub(super) fn add(&mut self, mut contribution: Contribution) -> Result<()> {
         let root = std::mem::take(&mut contribution.part.root);
         let json = serde_json::to_vec(&contribution)?;
-        self.0.entry(root.into()).or_default().extend(json);
+        self.0.entry(root).or_default().extend(json);
         Ok(())
     }
 
-    pub(super) fn get(&self, root: &str) -> Result<Vec<Contribution>> {
+    pub(super) fn get(&self, root: &ItemId) -> Result<Vec<Contribution>> {
         let json = self.0.get(root).map_or(&[][..], Vec::as_slice);
         let mut contributions = Vec::new();
         for contribution in serde_json::Deserializer::from_slice(json).into_iter() {
             let mut contribution: Contribution = contribution?;
-            contribution.part.root = root.into();
+            contribution.part.root = root.clone();
             contributions.push(contribution);
         }
         Ok(contributions)
     }
 
-    pub(super) fn take(&mut self, root: &str) -> Result<Vec<Contribution>> {
+    pub(super) fn take(&mut self, root: &ItemId) -> Result<Vec<Contribution>> {
         let contributions = self.get(root)?;
         self.0.remove(root);
         Ok(contributions)
@@ -77,26 +79,26 @@ impl PartsByRoot {
 // === impl ReduceCache ===
 
 impl ReduceCache {
-    pub(super) fn is_brief(&self, id: &str) -> bool {
+    pub(super) fn is_brief(&self, id: &ItemId) -> bool {
         self.briefs.contains_key(id)
     }
 
-    pub(super) fn forget_item(&mut self, id: &str) {
+    pub(super) fn forget_item(&mut self, id: &ItemId) {
         self.briefs.remove(id);
     }
 
-    pub(super) fn take_parts(&mut self, call: &str) -> PartCache {
+    pub(super) fn take_parts(&mut self, call: &RunName) -> PartCache {
         self.parts
             .take_if(|(name, _)| name == call)
             .map(|(_, parts)| parts)
             .unwrap_or_default()
     }
 
-    pub(super) fn keep_parts(&mut self, call: String, parts: PartCache) {
+    pub(super) fn keep_parts(&mut self, call: RunName, parts: PartCache) {
         self.parts = Some((call, parts));
     }
 
-    pub(super) fn forget_parts(&mut self, run: &str) {
+    pub(super) fn forget_parts(&mut self, run: &RunName) {
         if let Some((_, parts)) = &mut self.parts {
             parts.forget(run);
         }
@@ -106,7 +108,7 @@ impl ReduceCache {
 // === impl PartCache ===
 
 impl PartCache {
-    pub(super) fn forget(&mut self, run: &str) {
+    pub(super) fn forget(&mut self, run: &RunName) {
         self.by_run.remove(run);
         self.by_stage.retain(|(_, name), _| name != run);
     }
@@ -116,7 +118,7 @@ impl PartCache {
 
 impl Transaction<'_> {
     /// Does the same as [`Transaction::results_of_run`], but shortens large items. Those must not be written back.
-    pub(super) fn brief_results_of_run(&mut self, run: &str) -> Result<Vec<Item>> {
+    pub(super) fn brief_results_of_run(&mut self, run: &RunName) -> Result<Vec<Item>> {
         let pipeline = self.queue.pipeline.clone();
         let mut results = Vec::new();
         for stage in pipeline.stages.iter().filter(|stage| stage.collects_runs()) {
@@ -127,7 +129,7 @@ impl Transaction<'_> {
         Ok(results)
     }
 
-    fn brief_item(&mut self, id: &str) -> Result<Option<Item>> {
+    fn brief_item(&mut self, id: &ItemId) -> Result<Option<Item>> {
         if let Some(item) = self.queue.cache.briefs.get(id) {
             return Ok(Some(item.clone()));
         }

@@ -10,6 +10,7 @@ use timestamps::WallMs;
 
 use super::key::StageNumber;
 use super::{Cause, CauseList, Item, State, Transaction, key};
+use crate::pipeline::StagePosition;
 use crate::records::Record;
 
 /// Failed items that one request reads to find their causes.
@@ -84,7 +85,7 @@ impl Transaction<'_> {
     pub(super) fn causes(&mut self) -> Result<CauseList> {
         let mut list = CauseList::default();
         let mut items_left = ITEMS_READ_MAX;
-        for stage in 0..self.queue.numbers.len() {
+        for stage in self.queue.stages.positions() {
             items_left -= self.read_failed(stage, items_left)?;
             list.dead += self.stage_record(stage).count(State::Dead);
 
@@ -113,7 +114,7 @@ impl Transaction<'_> {
     /// which the next request continues.
     pub(super) fn failed_with_cause(
         &mut self,
-        stage: usize,
+        stage: StagePosition,
         cause: &str,
         from: &[u8],
         limit: usize,
@@ -142,7 +143,7 @@ impl Transaction<'_> {
     }
 
     /// Reads items of a stage that have failed since the last request, and returns their number.
-    fn read_failed(&mut self, stage: usize, limit: usize) -> Result<usize> {
+    fn read_failed(&mut self, stage: StagePosition, limit: usize) -> Result<usize> {
         let number = self.number(stage);
         let failed = self.stage_record(stage).count(State::Dead);
         let mut causes = self.queue.causes.0.remove(&number).unwrap_or_default();

@@ -7,7 +7,8 @@ use anyhow::Result;
 use timestamps::WallMs;
 
 use super::{Beat, Claim, Content, Failure, Item, State, Timing, Transaction, Verdict, key};
-use crate::pipeline::Stage;
+use crate::id::ItemId;
+use crate::pipeline::{Stage, StagePosition};
 use crate::records::key_after;
 
 /// One transaction handles at most this many due items. The number is small in tests, so that they reach
@@ -38,7 +39,7 @@ impl Transaction<'_> {
             };
             self.failed(lease.stage, item, failure)?;
         }
-        for stage in 0..self.queue.pipeline.stages.len() {
+        for stage in self.queue.pipeline.positions() {
             if self.stage_record(stage).count(State::Delayed) == 0 {
                 continue;
             }
@@ -55,7 +56,7 @@ impl Transaction<'_> {
     /// Looks again at items that wait for others with the same key, because a new pipeline may allow more
     /// of them at the same time.
     pub(super) fn recheck_held_items(&mut self) -> Result<()> {
-        for stage in 0..self.queue.pipeline.stages.len() {
+        for stage in self.queue.pipeline.positions() {
             if self.stage_record(stage).count(State::Held) == 0 {
                 continue;
             }
@@ -77,8 +78,8 @@ impl Transaction<'_> {
     }
 
     /// Whether as many items with the key of this one have started as the stage allows.
-    fn must_wait_for_key(&self, stage: usize, item: &Item) -> Result<bool> {
-        let concurrency = self.queue.pipeline.stages[stage].concurrency;
+    fn must_wait_for_key(&self, stage: StagePosition, item: &Item) -> Result<bool> {
+        let concurrency = self.queue.pipeline[stage].concurrency;
         let Some(most) = concurrency.filter(|_| !item.counted) else {
             return Ok(false);
         };
@@ -86,18 +87,13 @@ impl Transaction<'_> {
     }
 
     /// Makes an item ready. An item that must wait for its time or for its key is delayed or held.
-    pub(super) fn enqueue(&mut self, stage: usize, mut item: Item) -> Result<()> {
+    pub(super) fn enqueue(&mut self, stage: StagePosition, mut item: Item) -> Result<()> {
         if item.due_at > self.now {
             let due = item.due_at;
             return self.set_state(stage, &mut item, State::Delayed, due.ticks());
         }
         let turn = item.turn;
-        let concurrency = self
-            .queue
-            .pipeline
-            .stages
-            .get(stage)
-            .and_then(|it| it.concurrency);
+        let concurrency = self.queue.pipeline.get(stage).and_then(|it| it.concurrency);
         if let Some(most) = concurrency.filter(|_| !item.counted) {
             let busy = key::busy(self.number(stage), &item.key);
             let count = self.count(&busy)?;
@@ -111,7 +107,7 @@ impl Transaction<'_> {
     }
 
     /// Lets the next item with the same key start, because this one has ended.
-    pub(super) fn release_key(&mut self, stage: usize, item: &mut Item) -> Result<()> {
+    pub(super) fn release_key(&mut self, stage: StagePosition, item: &mut Item) -> Result<()> {
         if !std::mem::take(&mut item.counted) {
             return Ok(());
         }
@@ -135,7 +131,7 @@ impl Transaction<'_> {
 
     /// The turn of a new item: after the last item with the same key and priority, and not before the item
     /// that was started last.
-    pub(super) fn next_turn(&mut self, stage: usize, item: &Item) -> Result<u64> {
+    pub(super) fn next_turn(&mut self, stage: StagePosition, item: &Item) -> Result<u64> {
         let flow = key::flow(self.number(stage), &item.key, item.priority);
         let turn =
             self.count(&flow)?.max(self.stage_record(stage).turn) + (CLOCK_STEP >> item.priority);
@@ -149,7 +145,7 @@ impl Transaction<'_> {
         let mut taken = Vec::new();
         let mut taken_bytes = 0;
         // Later stages come first, so that submissions end instead of piling up between the stages.
-        for (at, stage) in pipeline.stages.iter().enumerate().rev() {
+        for (at, stage) in pipeline.iter().rev() {
             if !claim.stages.is_empty() && !claim.stages.contains(&stage.name) {
                 continue;
             }
@@ -174,7 +170,7 @@ impl Transaction<'_> {
     }
 
     /// Leases the next item of a stage.
-    fn begin(&mut self, at: usize, stage: &Stage, worker: &str) -> Result<Option<Item>> {
+    fn begin(&mut self, at: StagePosition, stage: &Stage, worker: &str) -> Result<Option<Item>> {
         let now = self.now;
         let number = self.number(at);
         let stage_record = self.stage_record(at);
@@ -220,7 +216,7 @@ impl Transaction<'_> {
             if let Some(mut lease) = self.queue.leases.take(&beat.id, beat.epoch) {
                 lease.progress = beat.progress;
                 if let Some(is_ephemeral) = beat.ephemeral {
-                    let run = self.queue.pipeline.stages[lease.stage].run.as_ref();
+                    let run = self.queue.pipeline[lease.stage].run.as_ref();
                     let directory = run
                         .filter(|_| is_ephemeral)
                         .and_then(|run| run.publish.clone());
@@ -235,7 +231,7 @@ impl Transaction<'_> {
     }
 
     /// Takes an item away from its worker without counting an attempt. The item starts again after `delay`.
-    pub(super) fn revoke(&mut self, id: &str, delay: Duration) -> Result<()> {
+    pub(super) fn revoke(&mut self, id: &ItemId, delay: Duration) -> Result<()> {
         let Some(mut lease) = self.queue.leases.remove(id) else {
             return Ok(());
         };

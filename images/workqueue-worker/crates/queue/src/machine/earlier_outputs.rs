@@ -12,15 +12,16 @@ use super::{
     File, IDS_MAX, Item, Published, PublishedFile, PublishedQuery, Reply, State, Transaction, key,
     write,
 };
+use crate::id::{ItemId, RunName};
 
 /// The last publication of a file by any version of one input, or by any `reduce` of one series.
 #[derive(Deserialize, Serialize)]
 struct Output {
     file: PublishedFile,
-    item: String,
+    item: ItemId,
     /// The submission, if the file follows from its `reduce`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    run: Option<String>,
+    run: Option<RunName>,
 }
 
 impl Transaction<'_> {
@@ -116,11 +117,11 @@ impl Transaction<'_> {
     fn earlier_outputs(
         &mut self,
         owner: &str,
-        run: &str,
+        run: &RunName,
         items: &[Item],
     ) -> Result<Vec<PublishedFile>> {
         // Items that ended after one that should have expired may be gone, although their files are current.
-        let expired_before = self.queue.summary.expired_before;
+        let expired_before = self.queue.summary.expired_before();
         let is_complete = |it: &Item| {
             it.state == State::Done
                 && it.changed_at >= expired_before
@@ -170,7 +171,7 @@ impl Transaction<'_> {
     }
 
     /// The owner of the files that follow from the `reduce` stages of a submission.
-    fn series_of(&mut self, run: &str) -> Result<Option<String>> {
+    fn series_of(&mut self, run: &RunName) -> Result<Option<String>> {
         let run = self.run(run)?.filter(|run| !run.series.is_empty());
         Ok(run.map(|run| format!("\n{}", run.series)))
     }

@@ -3,12 +3,10 @@
 use anyhow::Result;
 
 use super::{Events, Item, Queue, Reply, Run, Transaction, key, read, write};
-use crate::notify::{Event, EventKind};
+use crate::id::RunName;
+use crate::notify::{Event, EventKind, EventNumber};
 use crate::records::Records;
 
-/// Most events that wait for their delivery. Further ones are not stored, so that a webhook that never responds cannot
-/// fill the disk.
-const WAITING_MAX: u64 = 10_000;
 /// Number of events in one response.
 const EVENTS_MAX: usize = 100;
 
@@ -21,20 +19,18 @@ impl Queue {
 
     /// Stores an event until it was delivered. If too many events wait already, it is dropped.
     fn add_event(&mut self, records: &mut dyn Records, event: &Event) -> Result<()> {
-        if self.summary.events >= WAITING_MAX {
+        let Some(number) = self.summary.add_event() else {
             return Ok(());
-        }
-        self.summary.next += 1;
-        self.summary.events += 1;
-        self.last_event = self.summary.next;
-        write(records, &key::event(self.summary.next), event)
+        };
+        self.last_event = number.0;
+        write(records, &key::event(number), event)
     }
 
     /// Adds an event for a submission that has just ended.
     pub(super) fn notify_of_run(
         &mut self,
         records: &mut dyn Records,
-        name: &str,
+        name: &RunName,
         run: &mut Run,
     ) -> Result<()> {
         if self.pipeline.notify.submission.is_none() {
@@ -68,12 +64,12 @@ impl Transaction<'_> {
             .unwrap_or_default();
         let event = Event {
             event: EventKind::Dead,
-            run: item.run.clone(),
+            run: item.run.to_string(),
             text: format!("{name} was dead-lettered in stage {}: {cause}", item.stage),
             done: run.done,
             dead: run.dead,
             cancelled: run.cancelled,
-            item: item.id.clone(),
+            item: item.id.to_string(),
             stage: item.stage.clone(),
             name,
             cause,
@@ -97,12 +93,12 @@ impl Transaction<'_> {
     }
 
     /// Removes events that were delivered.
-    pub(super) fn delivered(&mut self, numbers: &[u64]) -> Result<()> {
+    pub(super) fn delivered(&mut self, numbers: &[EventNumber]) -> Result<()> {
         for number in numbers {
             let key = key::event(*number);
             if self.records.get(&key)?.is_some() {
                 self.records.remove(&key)?;
-                self.queue.summary.events = self.queue.summary.events.saturating_sub(1);
+                self.queue.summary.remove_event();
             }
         }
         Ok(())

@@ -9,7 +9,9 @@ use timestamps::WallMs;
 use super::cache::ReduceCache;
 use super::report::{below, whole};
 use super::{Changed, Content, File, Item, Reply, Run, State, Transaction, key, read};
+use crate::id::{ItemId, RunName};
 use crate::item::Group;
+use crate::pipeline::StagePosition;
 
 /// Items of a stage and state that one request removes, so that workers need not wait for long.
 const ITEMS_REMOVED_MAX: usize = 5_000;
@@ -23,13 +25,13 @@ impl Transaction<'_> {
 
         let before = self.now - retention;
         let mut changed = 0;
-        for stage in 0..self.queue.numbers.len() {
+        for stage in self.queue.stages.positions() {
             for state in [State::Done, State::Cancelled] {
                 changed += self.forget_old_items(stage, state, before)?;
             }
         }
         if changed > 0 {
-            self.queue.summary.expired_before = self.queue.summary.expired_before.max(before);
+            self.queue.summary.note_expiry(before);
         }
         self.forget_old_submissions(before)?;
         self.forget_orphaned_groups()?;
@@ -42,7 +44,12 @@ impl Transaction<'_> {
     }
 
     /// Removes items of a stage that have been in a final state since this time. Returns their number.
-    fn forget_old_items(&mut self, stage: usize, state: State, before: WallMs) -> Result<u64> {
+    fn forget_old_items(
+        &mut self,
+        stage: StagePosition,
+        state: State,
+        before: WallMs,
+    ) -> Result<u64> {
         let [from, _] = key::items_in_state(self.number(stage), state, "");
         let to = [from.as_slice(), &before.ticks().to_be_bytes()].concat();
         let mut removed = 0;
@@ -69,7 +76,7 @@ impl Transaction<'_> {
         })?;
 
         for key in old {
-            let submission = whole(&String::from_utf8_lossy(&key[1..]));
+            let submission = whole(&key::run_name(&key));
             if self.forget_groups(None, &submission)? {
                 self.records.remove(&key)?;
             }
@@ -82,10 +89,12 @@ impl Transaction<'_> {
         let mut orphans = Vec::new();
         self.each(b'g', |_, key, value| {
             let scope = key::scope_of_group(key);
-            if self.records.get(&key::item(&scope))?.is_none()
-                && self.records.get(&key::run(&scope))?.is_none()
+            let root = ItemId::from(scope.as_str());
+            let run = RunName::from(scope.as_str());
+            if self.records.get(&key::item(&root))?.is_none()
+                && self.records.get(&key::run(&run))?.is_none()
                 && serde_json::from_slice::<Group>(value)?.pending == 0
-                && self.family(&scope)?.is_empty()
+                && self.family(&root)?.is_empty()
             {
                 orphans.push((key::stage_of_group(key), scope));
             }
@@ -98,9 +107,9 @@ impl Transaction<'_> {
 
     /// Removes the joins of a submitted item, or of a whole submission. Returns false, and removes
     /// nothing, if more items may come to one of them.
-    fn forget_groups(&mut self, stage: Option<usize>, item: &Item) -> Result<bool> {
+    fn forget_groups(&mut self, stage: Option<StagePosition>, item: &Item) -> Result<bool> {
         let mut own_groups = self.groups(stage, item);
-        own_groups.retain(|id| stage.is_none() || id.scope == item.id);
+        own_groups.retain(|id| stage.is_none() || id.scope == item.id.as_str());
 
         for id in &own_groups {
             let group: Option<Group> = read(self.records, &id.key)?;
@@ -115,8 +124,12 @@ impl Transaction<'_> {
     }
 
     /// The `reduce` stages whose results have expired and are missing in `results`. Replayed inputs can outlive them.
-    pub(super) fn expired_reduces(&mut self, run: &str, results: &[Item]) -> Result<Vec<usize>> {
-        let expired_before = self.queue.summary.expired_before;
+    pub(super) fn expired_reduces(
+        &mut self,
+        run: &RunName,
+        results: &[Item],
+    ) -> Result<Vec<StagePosition>> {
+        let expired_before = self.queue.summary.expired_before();
         let mut stages = Vec::new();
         if self
             .run(run)?

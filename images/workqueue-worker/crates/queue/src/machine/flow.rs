@@ -11,9 +11,10 @@ use super::replay::Rerun;
 use super::report::{below, following, whole};
 use super::versions::Call;
 use super::{Content, File, Item, Receipt, Reply, Run, State, Submission, Transaction, key};
+use crate::id::{ItemId, RunName};
 use crate::machine::{ID_BYTES_MAX, Submitted};
 use crate::name::{hash, is_inside};
-use crate::pipeline::Kind;
+use crate::pipeline::{Kind, StagePosition};
 
 fn is_valid(item: &Submitted) -> bool {
     !item.id.is_empty()
@@ -24,7 +25,7 @@ fn is_valid(item: &Submitted) -> bool {
         && item.priority <= 9
 }
 
-fn fresh(submitted: Submitted, run: &str, now: WallMs) -> Item {
+fn fresh(submitted: Submitted, run: &RunName, now: WallMs) -> Item {
     let in_ms = |wait: u64| match wait {
         0 => WallMs::ZERO,
         _ => now + Duration::from_millis(wait),
@@ -57,8 +58,8 @@ impl Transaction<'_> {
             )));
         }
         let name = match submission.run.as_str() {
-            "" => format!("run-{}", self.queue.summary.next + 1),
-            name => name.to_owned(),
+            "" => format!("run-{}", self.queue.summary.last_sequence() + 1).into(),
+            _ => submission.run,
         };
         let is_open = self.run(&name)?.map(|run| run.open);
         for submitted in &submission.items {
@@ -86,7 +87,7 @@ impl Transaction<'_> {
             let from = submitted
                 .again_from
                 .as_ref()
-                .and_then(|it| pipeline.index(it));
+                .and_then(|it| pipeline.position(it));
             let rerun = Rerun {
                 joins: version.as_ref().is_some_and(|it| it.joins),
                 repeats: again.is_some() || from.is_some(),
@@ -99,7 +100,7 @@ impl Transaction<'_> {
             if let Some(version) = &version {
                 self.make_current(&mut call, &mut item, version)?;
                 last = Item {
-                    root: name.clone(),
+                    root: name.as_str().into(),
                     ..following(&item)
                 };
             }
@@ -153,11 +154,11 @@ impl Transaction<'_> {
     fn why_refused(
         &self,
         submitted: &Submitted,
-        run: &str,
+        run: &RunName,
         is_closed: bool,
     ) -> Result<Option<String>> {
         if let Some(stage) = &submitted.again_from
-            && self.queue.pipeline.index(stage).is_none()
+            && self.queue.pipeline.position(stage).is_none()
         {
             return Ok(Some(self.unknown_stage(stage)));
         }
@@ -186,27 +187,27 @@ impl Transaction<'_> {
         }
     }
 
-    fn open(&mut self, name: &str) -> Result<()> {
+    fn open(&mut self, name: &RunName) -> Result<()> {
         let run = Run {
             open: true,
             created_at: self.now,
             changed_at: self.now,
             ..Run::default()
         };
-        self.queue.runs.insert(name.to_owned(), run);
-        self.queue.summary.next += 1;
+        self.queue.runs.add(name.to_owned(), run);
+        self.next_sequence();
         self.enter_groups(None, &whole(name))
     }
 
     /// The stages without `needs`, each with the id that the submitted item `root` has there.
-    pub(super) fn entry_ids(&self, root: &str) -> Vec<(usize, String)> {
+    pub(super) fn entry_ids(&self, root: &ItemId) -> Vec<(StagePosition, ItemId)> {
         let pipeline = &self.queue.pipeline;
         let ids = pipeline
             .entries()
             .enumerate()
             .map(|(position, stage)| match position {
                 0 => (stage, root.to_owned()),
-                _ => (stage, below(root, &pipeline.stages[stage].name)),
+                _ => (stage, below(root, &pipeline[stage].name)),
             });
         ids.collect()
     }
@@ -240,18 +241,18 @@ impl Transaction<'_> {
     }
 
     /// Gives a submitted item to a stage without `needs`.
-    pub(super) fn enter(&mut self, stage: usize, mut item: Item) -> Result<()> {
+    pub(super) fn enter(&mut self, stage: StagePosition, mut item: Item) -> Result<()> {
         // A stage without a command passes the item on at once. Its groups must wait until all items
         // that follow have entered them.
         self.enter_groups(Some(stage), &item)?;
         self.deliver(stage, item.clone())?;
 
-        let settings = &self.queue.pipeline.stages[stage];
+        let settings = &self.queue.pipeline[stage];
         // In all but the first of these stages, the command of a `join` runs under the id of this item.
         let is_joined = settings.run.is_some() && !settings.collects_runs() && item.id != item.root;
         if settings.kind != Kind::Run && !is_joined {
             // The record makes the item known when it is submitted again.
-            item.unrouted = std::mem::take(&mut self.queue.unrouted);
+            item.unrouted = self.queue.routing.take_unrouted();
             self.insert_ended(stage, item.clone(), State::Done)?;
         }
         self.leave_entered(Some(stage), &item)
@@ -267,9 +268,9 @@ impl Transaction<'_> {
     }
 
     /// Gives an item to a stage.
-    pub(super) fn deliver(&mut self, stage: usize, item: Item) -> Result<()> {
+    pub(super) fn deliver(&mut self, stage: StagePosition, item: Item) -> Result<()> {
         let pipeline = self.queue.pipeline.clone();
-        match &pipeline.stages[stage].kind {
+        match &pipeline[stage].kind {
             Kind::Run => self.insert(stage, item),
             Kind::Filter(when) if when.holds(&item) => self.pass_on(stage, None, item),
             Kind::Filter(_) => Ok(()),
@@ -286,18 +287,23 @@ impl Transaction<'_> {
     }
 
     /// Counts a file that no route of a `split` stage takes.
-    pub(super) fn count_unrouted(&mut self, stage: usize, item: &Item) -> Result<()> {
+    pub(super) fn count_unrouted(&mut self, stage: StagePosition, item: &Item) -> Result<()> {
         self.stage_record(stage).unrouted += 1;
         self.change_runs(item, |run| run.unrouted += 1)?;
-        let name = self.queue.pipeline.stages[stage].name.clone();
-        self.queue.unrouted.push(name);
+        let name = self.queue.pipeline[stage].name.clone();
+        self.queue.routing.note_unrouted(name);
         Ok(())
     }
 
     /// Gives an item of a stage to all stages that need it.
-    pub(super) fn pass_on(&mut self, stage: usize, port: Option<&str>, item: Item) -> Result<()> {
+    pub(super) fn pass_on(
+        &mut self,
+        stage: StagePosition,
+        port: Option<&str>,
+        item: Item,
+    ) -> Result<()> {
         let pipeline = self.queue.pipeline.clone();
-        let takers: Vec<usize> = pipeline.takers(stage, port).collect();
+        let takers: Vec<StagePosition> = pipeline.takers(stage, port).collect();
         if takers.is_empty() {
             let outputs = item.files.values().collect();
             return self.insert_ended(stage, Item { outputs, ..item }, State::Done);
@@ -305,7 +311,7 @@ impl Transaction<'_> {
         for (position, &taker) in takers.iter().enumerate() {
             let mut next = item.clone();
             // Not shortened: the ids of all followers must begin with that of an item with a record.
-            next.id = format!("{}>{}", item.id, pipeline.stages[taker].name);
+            next.id = format!("{}>{}", item.id, pipeline[taker].name).into();
             if takers.len() > 1 {
                 next.place = place_below(&item.place, position);
             }
@@ -315,7 +321,7 @@ impl Transaction<'_> {
     }
 
     /// Adds an item for the command of a stage.
-    pub(super) fn insert(&mut self, stage: usize, item: Item) -> Result<()> {
+    pub(super) fn insert(&mut self, stage: StagePosition, item: Item) -> Result<()> {
         let Some(mut item) = self.admit(stage, item)? else {
             return Ok(());
         };
@@ -326,7 +332,12 @@ impl Transaction<'_> {
     }
 
     /// Adds an item that needs no command.
-    pub(super) fn insert_ended(&mut self, stage: usize, item: Item, state: State) -> Result<()> {
+    pub(super) fn insert_ended(
+        &mut self,
+        stage: StagePosition,
+        item: Item,
+        state: State,
+    ) -> Result<()> {
         let Some(mut item) = self.admit(stage, item)? else {
             return Ok(());
         };
@@ -335,18 +346,20 @@ impl Transaction<'_> {
     }
 
     /// Gives a new item its number and its stage. Returns nothing if the queue has the item already.
-    fn admit(&mut self, stage: usize, mut item: Item) -> Result<Option<Item>> {
+    fn admit(&mut self, stage: StagePosition, mut item: Item) -> Result<Option<Item>> {
         if let Some(other) = self.item(&item.id)? {
-            self.queue.has_dropped_file |= self.has_other_shape(&other);
+            if self.has_other_shape(&other) {
+                self.queue.routing.note_dropped_file();
+            }
             return Ok(None);
         }
         item.number = self.next_sequence();
-        let at = &self.queue.pipeline.stages[stage];
+        let at = &self.queue.pipeline[stage];
         item.stage.clone_from(&at.name);
         item.created_at = self.now;
         item.created_in = self.queue.shapes.current();
         item.routed_in = self.queue.shapes.current();
-        item.epoch = self.queue.summary.epoch_min;
+        item.epoch = self.queue.summary.epoch_min();
         item.key = at.key.as_ref().map(|key| key.of(&item)).unwrap_or_default();
         Ok(Some(item))
     }

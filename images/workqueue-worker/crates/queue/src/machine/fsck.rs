@@ -6,6 +6,7 @@ use anyhow::Result;
 
 use super::report::whole;
 use super::{Checked, Item, Reply, Run, State, Transaction, key};
+use crate::id::RunName;
 use crate::item::Group;
 use crate::pipeline::OnDead;
 
@@ -19,7 +20,7 @@ struct Fsck {
     /// Number of items in each stage and state.
     counts: Vec<[u64; State::ALL.len()]>,
     /// Number of unfinished items of each submission.
-    unfinished: BTreeMap<String, u64>,
+    unfinished: BTreeMap<RunName, u64>,
     /// Number of items for which each join waits, by the keys of the joins.
     awaited: BTreeMap<Vec<u8>, u64>,
 }
@@ -30,7 +31,7 @@ impl Transaction<'_> {
         // Some changes of this transaction are only in memory.
         self.queue.save(self.records)?;
         let mut fsck = Fsck {
-            counts: vec![[0; State::ALL.len()]; self.queue.summary.stages.len()],
+            counts: vec![[0; State::ALL.len()]; self.queue.summary.stages().count()],
             ..Fsck::default()
         };
 
@@ -116,9 +117,9 @@ impl Fsck {
 
     /// Compares the items of each stage with the numbers that the queue keeps for `status`.
     fn check_stages(&mut self, transaction: &Transaction<'_>) {
-        for (stage_record, counts) in transaction.queue.summary.stages.iter().zip(&self.counts) {
+        for ((_, stage_record), counts) in transaction.queue.summary.stages().zip(&self.counts) {
             let pipeline = &transaction.queue.pipeline;
-            let is_in_pipeline = pipeline.index(&stage_record.name).is_some();
+            let is_in_pipeline = pipeline.position(&stage_record.name).is_some();
             if is_in_pipeline && stage_record.counts() != counts {
                 self.problems.push(format!(
                     "stage {} has {counts:?} items in its states, but its record says {:?}",
@@ -132,7 +133,7 @@ impl Fsck {
     /// Compares the items of each submission with the numbers in its record.
     fn check_submissions(&mut self, transaction: &Transaction<'_>) -> Result<()> {
         transaction.each(b'r', |transaction, key, value| {
-            let name = String::from_utf8_lossy(&key[1..]).into_owned();
+            let name = key::run_name(key);
             let run: Run = serde_json::from_slice(value)?;
             let unfinished = self.unfinished.get(&name).copied().unwrap_or_default();
             if run.left != unfinished {

@@ -10,14 +10,15 @@ use super::key::PartKey;
 use super::order::{byte_place, sort_by_name};
 use super::report::{below, following};
 use super::{Failure, File, Item, Part, State, Transaction, Verdict, key, read, write};
+use crate::id::{ItemId, RunName};
 use crate::item::Group;
 use crate::list::List;
-use crate::pipeline::{Kind, OnDead, Order, Scope};
+use crate::pipeline::{Kind, OnDead, Order, Scope, StagePosition};
 
 /// Identifies the group of one stage for one submitted item or submission.
 pub(super) struct GroupId {
     /// Position of the `join` or `reduce` stage.
-    pub(super) stage: usize,
+    pub(super) stage: StagePosition,
     /// Id of the submitted item, or name of the submission.
     pub(super) scope: String,
     /// Key of the group's record.
@@ -42,19 +43,19 @@ pub(super) struct Passed {
 
 impl Transaction<'_> {
     /// The groups in which a stage collects an item: one for a `join`, and one per submission for a `reduce`.
-    fn groups_in(&self, stage: usize, item: &Item) -> Vec<GroupId> {
-        let kind = self.queue.pipeline.stages.get(stage).map(|it| &it.kind);
+    fn groups_in(&self, stage: StagePosition, item: &Item) -> Vec<GroupId> {
+        let kind = self.queue.pipeline.get(stage).map(|it| &it.kind);
         let Some(&Kind::Gather { per, on_dead, .. }) = kind else {
             return Vec::new();
         };
-        let group_of = |scope: &String| GroupId {
+        let group_of = |scope: &str| GroupId {
             stage,
-            scope: scope.clone(),
+            scope: scope.to_owned(),
             key: key::group(self.number(stage), scope),
             on_dead,
         };
         match per {
-            Scope::Run => item.runs().map(group_of).collect(),
+            Scope::Run => item.runs().map(|run| group_of(run)).collect(),
             Scope::Root => vec![group_of(&item.root)],
         }
     }
@@ -62,8 +63,8 @@ impl Transaction<'_> {
     /// A new item for the parts of a group. It inherits from `last`, the item that has completed those parts.
     fn collecting(&self, id: &GroupId, last: &Item) -> Item {
         let mut item = following(last);
-        if self.queue.pipeline.stages[id.stage].collects_runs() {
-            item.run.clone_from(&id.scope);
+        if self.queue.pipeline[id.stage].collects_runs() {
+            item.run = id.run();
             item.shared_with.clear();
         }
         item
@@ -72,11 +73,12 @@ impl Transaction<'_> {
     /// The groups to which more may come from an item: those of later stages, and that of its own stage
     /// if the item is an intermediate step or not collected yet. Without a stage, the item stands for a
     /// whole submission.
-    pub(super) fn groups(&self, stage: Option<usize>, item: &Item) -> Vec<GroupId> {
+    pub(super) fn groups(&self, stage: Option<StagePosition>, item: &Item) -> Vec<GroupId> {
         let Some(stage) = stage else {
-            let stages = &self.queue.pipeline.stages;
-            return (0..stages.len())
-                .filter(|&at| stages[at].collects_runs())
+            let pipeline = &self.queue.pipeline;
+            return pipeline
+                .positions()
+                .filter(|&at| pipeline[at].collects_runs())
                 .flat_map(|at| self.groups_in(at, item))
                 .collect();
         };
@@ -85,13 +87,13 @@ impl Transaction<'_> {
         (item.partial || is_new)
             .then_some(&stage)
             .into_iter()
-            .chain(&self.queue.gathers[stage])
+            .chain(self.queue.stages.gathers(stage))
             .flat_map(|&at| self.groups_in(at, item))
             .collect()
     }
 
     /// Makes the groups wait for an item.
-    pub(super) fn enter_groups(&mut self, stage: Option<usize>, item: &Item) -> Result<()> {
+    pub(super) fn enter_groups(&mut self, stage: Option<StagePosition>, item: &Item) -> Result<()> {
         for id in self.groups(stage, item) {
             self.enter_group(&id)?;
         }
@@ -105,7 +107,11 @@ impl Transaction<'_> {
     }
 
     /// Records that no more parts come from an item that [`Transaction::enter_groups`] has announced.
-    pub(super) fn leave_entered(&mut self, stage: Option<usize>, item: &Item) -> Result<()> {
+    pub(super) fn leave_entered(
+        &mut self,
+        stage: Option<StagePosition>,
+        item: &Item,
+    ) -> Result<()> {
         for id in self.groups(stage, item) {
             self.leave_group(&id, item, Departure::Normal)?;
         }
@@ -115,7 +121,7 @@ impl Transaction<'_> {
     /// Records that no more parts come from an item, in those groups for which `leaves` is true.
     pub(super) fn leave_groups(
         &mut self,
-        stage: usize,
+        stage: StagePosition,
         item: &Item,
         leaves: impl Fn(OnDead) -> bool,
     ) -> Result<()> {
@@ -151,15 +157,15 @@ impl Transaction<'_> {
 
     /// For the record of a file that was submitted straight to a `join` or `reduce`: the id of the item that runs
     /// the command. The record itself has no results.
-    pub(super) fn collector_of(&self, item: &Item) -> Option<String> {
+    pub(super) fn collector_of(&self, item: &Item) -> Option<ItemId> {
         let group_id = self.groups_in(self.stage_of(item)?, item).pop()?;
-        let stage = &self.queue.pipeline.stages[group_id.stage];
+        let stage = &self.queue.pipeline[group_id.stage];
         let id = below(&group_id.scope, &stage.name);
         (stage.run.is_some() && !item.partial && item.id != id).then_some(id)
     }
 
     /// Adds the files of an item to its groups in a stage.
-    pub(super) fn gather(&mut self, at: usize, item: Item) -> Result<()> {
+    pub(super) fn gather(&mut self, at: StagePosition, item: Item) -> Result<()> {
         for id in self.groups_in(at, &item) {
             self.add_part(&id, &item)?;
         }
@@ -170,11 +176,13 @@ impl Transaction<'_> {
         let mut group: Group = read(self.records, &id.key)?.unwrap_or_default();
         if group.fired {
             // The group has not waited for the item, for example because its stage had other `needs`.
-            self.queue.has_dropped_file |= !item.shared_with.contains(&id.scope);
+            if !item.shared_with.contains(&id.run()) {
+                self.queue.routing.note_dropped_file();
+            }
             return Ok(());
         }
 
-        self.queue.cache.forget_parts(&id.scope);
+        self.queue.cache.forget_parts(&id.run());
         let part = key::part(self.number(id.stage), &id.scope, item);
         group.parts += u64::from(self.records.get(&part)?.is_none());
         write(self.records, &part, &item.files)?;
@@ -184,7 +192,7 @@ impl Transaction<'_> {
 
     /// Starts an intermediate step whenever the number of waiting parts reaches the stage's `fan`.
     fn start_rounds(&mut self, id: &GroupId, group: &mut Group, last: &Item) -> Result<()> {
-        let Kind::Gather { fan: Some(fan), .. } = self.queue.pipeline.stages[id.stage].kind else {
+        let Kind::Gather { fan: Some(fan), .. } = self.queue.pipeline[id.stage].kind else {
             return Ok(());
         };
         while group.parts >= fan {
@@ -216,7 +224,7 @@ impl Transaction<'_> {
             return Ok(());
         }
         let pipeline = self.queue.pipeline.clone();
-        let stage = &pipeline.stages[id.stage];
+        let stage = &pipeline[id.stage];
         if group.parts == 0 && group.dead == 0 {
             // A later submission finds the parts of cancelled rounds through this record.
             if group.rounds == 0 {
@@ -253,7 +261,7 @@ impl Transaction<'_> {
             item.root = item.id.clone();
             item.name.clone_from(&stage.name);
         }
-        if stage.collects_runs() && self.run(&id.scope)?.is_some_and(|run| run.superseded) {
+        if stage.collects_runs() && self.run(&id.run())?.is_some_and(|run| run.superseded) {
             // The result would lack inputs, or overwrite a newer one.
             item.parts = taken.parts;
             return self.insert_ended(id.stage, item, State::Cancelled);
@@ -318,7 +326,7 @@ impl Transaction<'_> {
         let mut found = self.waiting_parts(id)?;
         // Parts with the same root are sorted by their place, and the roots by their names.
         found.sort_by(|one, other| one.fields().cmp(&other.fields()));
-        match self.queue.pipeline.stages[id.stage].order {
+        match self.queue.pipeline[id.stage].order {
             Order::Natural => sort_by_name(&mut found, |key| name_of_root(key.root())),
             Order::Bytes => found.sort_by_cached_key(|key| {
                 let [root, place, _] = key.fields();
@@ -351,6 +359,15 @@ pub(super) fn name_of_root(root: &str) -> &str {
 /// The place of an item that was collected from these parts: that of the first one.
 fn place_of(parts: &List<Part>) -> String {
     parts.first().map_or("", |part| &part.place).to_owned()
+}
+
+// === impl GroupId ===
+
+impl GroupId {
+    /// The submission, if this is the group of a `reduce`.
+    pub(super) fn run(&self) -> RunName {
+        self.scope.as_str().into()
+    }
 }
 
 // === impl Passed ===

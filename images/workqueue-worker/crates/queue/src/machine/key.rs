@@ -1,10 +1,13 @@
 //! Keys of records: a letter for the kind, then what orders them.
 
 use std::num::TryFromIntError;
+use std::str::Utf8Error;
 
 use timestamps::WallMs;
 
+use crate::id::{ItemId, RunName};
 use crate::item::{Item, Part, State};
+use crate::notify::EventNumber;
 
 /// The summary: what the queue knows besides its items.
 pub const SUMMARY_KEY: &[u8] = b"s";
@@ -33,7 +36,7 @@ impl StageNumber {
 }
 
 /// An item.
-pub(super) fn item(id: &str) -> Vec<u8> {
+pub(super) fn item(id: &ItemId) -> Vec<u8> {
     text(b'i', id)
 }
 
@@ -46,7 +49,7 @@ pub fn is_item(key: &[u8]) -> bool {
 pub(super) const REMEMBERED: u8 = b'o';
 
 /// A submitted item that was removed, but must not be processed twice.
-pub(super) fn remembered(id: &str) -> Vec<u8> {
+pub(super) fn remembered(id: &ItemId) -> Vec<u8> {
     text(REMEMBERED, id)
 }
 
@@ -91,18 +94,23 @@ pub(super) fn source(source: &str) -> Vec<u8> {
 pub(super) const EVENT: u8 = b'n';
 
 /// An event that was not delivered yet.
-pub(super) fn event(number: u64) -> Vec<u8> {
-    [&[EVENT][..], &number.to_be_bytes()].concat()
+pub(super) fn event(number: EventNumber) -> Vec<u8> {
+    [&[EVENT][..], &number.0.to_be_bytes()].concat()
 }
 
 /// The number of an event, from its key.
-pub(super) fn event_number(key: &[u8]) -> u64 {
-    key.get(1..).map_or(0, read_number)
+pub(super) fn event_number(key: &[u8]) -> EventNumber {
+    EventNumber(key.get(1..).map_or(0, read_number))
 }
 
 /// Reads a big-endian number from a key or a value. Returns 0 unless there are exactly 8 bytes.
 pub(super) fn read_number(bytes: &[u8]) -> u64 {
     bytes.try_into().map_or(0, u64::from_be_bytes)
+}
+
+/// Reads the id of an item from a value.
+pub(super) fn read_id(bytes: &[u8]) -> Result<ItemId, Utf8Error> {
+    str::from_utf8(bytes).map(ItemId::from)
 }
 
 /// Reads a time from a value.
@@ -111,8 +119,13 @@ pub(super) fn read_time(bytes: &[u8]) -> WallMs {
 }
 
 /// A submission.
-pub(super) fn run(name: &str) -> Vec<u8> {
+pub(super) fn run(name: &RunName) -> Vec<u8> {
     text(b'r', name)
+}
+
+/// The name of a submission, from its key.
+pub(super) fn run_name(key: &[u8]) -> RunName {
+    String::from_utf8_lossy(&key[1..]).as_ref().into()
 }
 
 /// All keys of a kind.
@@ -196,7 +209,7 @@ pub(super) fn part_again(stage: StageNumber, scope: &str, part: &Part) -> Vec<u8
     part_of(stage, scope, [&part.id, &part.place, &part.root])
 }
 
-fn part_of(stage: StageNumber, scope: &str, [id, place, root]: [&String; 3]) -> Vec<u8> {
+fn part_of(stage: StageNumber, scope: &str, [id, place, root]: [&str; 3]) -> Vec<u8> {
     let root = if root == scope { "" } else { root };
     let rest = format!("{scope}\0{id}\0{place}\0{root}");
     begin(b'p', stage, rest.as_bytes())
@@ -276,7 +289,7 @@ pub(super) fn parts_below(stage: StageNumber, scope: &str, prefix: &str) -> [Vec
 
 /// All items whose ids begin with a text.
 pub(super) fn items_below(prefix: &str) -> [Vec<u8>; 2] {
-    let from = item(prefix);
+    let from = text(b'i', prefix);
     [from.clone(), after(from)]
 }
 

@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
-use super::report::below;
+use super::report::prefix_below;
 use super::{Item, Known, KnownItem, Reply, StaleResult, Staleness, State, Transaction, key};
+use crate::id::{ItemId, RunName};
 use crate::name::decoded_path;
+use crate::pipeline::StagePosition;
 
 /// Most ids in one request. Workers wait while it is handled.
 pub const IDS_MAX: usize = 1000;
 
 impl Transaction<'_> {
-    pub(super) fn known(&mut self, ids: &[String]) -> Result<Reply> {
+    pub(super) fn known(&mut self, ids: &[ItemId]) -> Result<Reply> {
         if ids.len() > IDS_MAX {
             return Ok(Reply::Refused(format!(
                 "expected at most {IDS_MAX} ids, not {}",
@@ -20,7 +22,7 @@ impl Transaction<'_> {
             )));
         }
         let mut submitted = Vec::new();
-        let mut run_results: BTreeMap<String, KnownItem> = BTreeMap::new();
+        let mut run_results: BTreeMap<RunName, KnownItem> = BTreeMap::new();
         for id in ids {
             let Some(item) = self.item(id)? else {
                 submitted.extend(self.remembered(id)?);
@@ -38,7 +40,7 @@ impl Transaction<'_> {
             let mut own = self.progress_of(&family, &self.stages_to_feed(&item, &family))?;
             own.stale.extend_from_slice(&results.stale);
             own.stale
-                .sort_by_key(|it| (self.queue.pipeline.index(&it.stage), it.reason));
+                .sort_by_key(|it| (self.queue.pipeline.position(&it.stage), it.reason));
             own.stale.dedup_by(|one, other| one.stage == other.stage);
             submitted.push(KnownItem {
                 outdated: own.outdated + results.outdated,
@@ -60,7 +62,7 @@ impl Transaction<'_> {
         }))
     }
 
-    fn progress_of(&self, items: &[Item], rewired: &BTreeSet<usize>) -> Result<KnownItem> {
+    fn progress_of(&self, items: &[Item], rewired: &BTreeSet<StagePosition>) -> Result<KnownItem> {
         let mut known = KnownItem::default();
         for item in items {
             match item.state {
@@ -104,8 +106,8 @@ impl Transaction<'_> {
 
     fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        for (stage, number) in self.queue.pipeline.stages.iter().zip(&self.queue.numbers) {
-            let record = &self.queue.summary.stages[number.index()];
+        for (at, stage) in self.queue.pipeline.iter() {
+            let record = self.queue.record(at);
             if let Some(directory) = stage.run.as_ref().and_then(|run| run.publish.as_ref())
                 && record.ephemeral_directory.as_ref() == Some(directory)
             {
@@ -119,12 +121,12 @@ impl Transaction<'_> {
     }
 
     /// A submitted item and all its followers, in the order of their stages. Followers can outlive the item.
-    pub(super) fn family(&self, root: &str) -> Result<Vec<Item>> {
+    pub(super) fn family(&self, root: &ItemId) -> Result<Vec<Item>> {
         self.family_of(root, self.item(root)?)
     }
 
     /// Does the same as [`Transaction::family`] if the record with this id was read already.
-    pub(super) fn family_of(&self, id: &str, item: Option<Item>) -> Result<Vec<Item>> {
+    pub(super) fn family_of(&self, id: &ItemId, item: Option<Item>) -> Result<Vec<Item>> {
         let root = item.as_ref().map_or(id, |item| &item.root);
         let mut family = self.followers_of(id, root)?;
         family.extend(item);
@@ -133,18 +135,18 @@ impl Transaction<'_> {
     }
 
     /// All items that came from another one without a `join` or `reduce` between them.
-    pub(super) fn followers_of(&self, id: &str, root: &str) -> Result<Vec<Item>> {
+    pub(super) fn followers_of(&self, id: &ItemId, root: &ItemId) -> Result<Vec<Item>> {
         let mut followers = Vec::new();
         let mut origins = vec![id.to_owned()];
         while let Some(origin) = origins.pop() {
-            let [from, to] = key::items_below(&below(&origin, ""));
+            let [from, to] = key::items_below(&prefix_below(&origin));
             for (_, record) in self.records.scan(&from, &to, usize::MAX)? {
                 let follower: Item = serde_json::from_slice(&record)?;
                 // Users may submit an item whose id looks like that of a follower.
-                if follower.root != root {
+                if follower.root != *root {
                     continue;
                 }
-                let has_long_id = below(&follower.id, "") != format!("{}>", follower.id);
+                let has_long_id = prefix_below(&follower.id) != format!("{}>", follower.id);
                 if has_long_id {
                     // The ids of its own followers begin with a hash.
                     origins.push(follower.id.clone());
@@ -163,6 +165,6 @@ impl Transaction<'_> {
         matches!(item.state, State::Done | State::Dead | State::Leased)
             && !item.made_by.is_empty()
             && self.collector_of(item).is_none()
-            && item.made_by != self.queue.versions[stage]
+            && item.made_by != self.queue.stages.version(stage)
     }
 }

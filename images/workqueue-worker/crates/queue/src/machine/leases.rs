@@ -4,18 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use timestamps::WallMs;
 
+use crate::id::ItemId;
 use crate::item::{Epoch, Item};
+use crate::pipeline::StagePosition;
 
 /// The leases of all workers. Each is listed once by its item, and once by the time when it expires.
 #[derive(Debug, Default)]
 pub(super) struct Leases {
-    by_id: BTreeMap<String, (WallMs, Lease)>,
-    by_time: BTreeSet<(WallMs, String)>,
+    by_id: BTreeMap<ItemId, (WallMs, Lease)>,
+    by_time: BTreeSet<(WallMs, ItemId)>,
 }
 
 #[derive(Debug)]
 pub(super) struct Lease {
-    pub(super) stage: usize,
+    pub(super) stage: StagePosition,
     /// The record of the item.
     pub(super) item: Item,
     pub(super) progress: String,
@@ -31,11 +33,11 @@ impl Leases {
         self.by_id.insert(id, (until, lease));
     }
 
-    pub(super) fn get(&self, id: &str) -> Option<&Lease> {
+    pub(super) fn get(&self, id: &ItemId) -> Option<&Lease> {
         self.by_id.get(id).map(|(_, lease)| lease)
     }
 
-    pub(super) fn get_mut(&mut self, id: &str) -> Option<&mut Lease> {
+    pub(super) fn get_mut(&mut self, id: &ItemId) -> Option<&mut Lease> {
         self.by_id.get_mut(id).map(|(_, lease)| lease)
     }
 
@@ -48,14 +50,14 @@ impl Leases {
         self.by_time.first().map(|(until, _)| *until)
     }
 
-    pub(super) fn remove(&mut self, id: &str) -> Option<Lease> {
+    pub(super) fn remove(&mut self, id: &ItemId) -> Option<Lease> {
         let (until, lease) = self.by_id.remove(id)?;
         self.by_time.remove(&(until, id.to_owned()));
         Some(lease)
     }
 
     /// Removes the lease with this epoch. A worker with an older epoch has lost the item.
-    pub(super) fn take(&mut self, id: &str, epoch: Epoch) -> Option<Lease> {
+    pub(super) fn take(&mut self, id: &ItemId, epoch: Epoch) -> Option<Lease> {
         if self.get(id)?.item.epoch != epoch {
             return None;
         }

@@ -18,9 +18,10 @@ pub use self::overview::{
 pub use self::rerun::{
     Published, PublishedFile, PublishedQuery, StaleResult, Staleness, UnusedEdit,
 };
+use crate::id::{ItemId, RunName};
 use crate::item::{Epoch, Failure, File, Item, Meta, Run, Usage};
 use crate::name::is_inside;
-use crate::notify::{Event, Notify};
+use crate::notify::{Event, EventNumber, Notify};
 use crate::pipeline::{Pipeline, Resources};
 
 /// A query for the number of workers that are needed.
@@ -105,14 +106,14 @@ pub struct Events {
     /// Commands and webhooks that get the events.
     pub notify: Notify,
     /// The first events with their numbers.
-    pub events: Vec<(u64, Event)>,
+    pub events: Vec<(EventNumber, Event)>,
 }
 
 /// Result of a submission.
 #[derive(Clone, Debug, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct Receipt {
     /// Name of the submission.
-    pub run: String,
+    pub run: RunName,
     /// Number of new items.
     pub new: u64,
     /// Number of items that the queue knew already. They are not processed again, unless they
@@ -218,9 +219,9 @@ pub struct Known {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct KnownItem {
     /// Id of the submitted item.
-    pub id: String,
+    pub id: ItemId,
     /// Name of the submission to which the item belongs.
-    pub run: String,
+    pub run: RunName,
     /// Items that are not finished.
     pub left: u64,
     /// Items that are done.
@@ -253,7 +254,7 @@ pub struct KnownItem {
 pub struct Submission {
     /// Name of the submission. If empty, the queue chooses one.
     #[serde(default)]
-    pub run: String,
+    pub run: RunName,
     /// Whether more items follow in another request with the same name. `reduce` stages wait for them.
     #[serde(default)]
     pub more: bool,
@@ -277,7 +278,7 @@ pub enum Again {
 #[serde(deny_unknown_fields)]
 pub struct Submitted {
     /// Unique id. An item whose id the queue knows already is not processed again.
-    pub id: String,
+    pub id: ItemId,
     /// Input files, usually one.
     pub files: Vec<File>,
     /// Metadata for commands, conditions and keys.
@@ -374,7 +375,7 @@ pub struct Claim {
 #[derive(Clone, Debug, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct Beat {
     /// Id of the item.
-    pub id: String,
+    pub id: ItemId,
     /// Number of the lease: the `epoch` of the item when the worker got it.
     #[schemars(with = "u64")]
     pub epoch: Epoch,
@@ -393,7 +394,7 @@ pub struct Beat {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Report {
     /// Id of the item.
-    pub id: String,
+    pub id: ItemId,
     /// Number of the worker's lease.
     pub epoch: Epoch,
     /// How the attempt has ended.
@@ -444,7 +445,7 @@ impl Report {
 
     /// A report about the item with this id, from the worker that got it with this epoch.
     #[must_use]
-    pub fn of(id: String, epoch: Epoch, outcome: Outcome) -> Self {
+    pub fn of(id: ItemId, epoch: Epoch, outcome: Outcome) -> Self {
         Self {
             id,
             epoch,

@@ -9,25 +9,25 @@ use serde::Deserialize;
 use super::adoption::has_ended;
 use super::cache::ReduceCache;
 use super::gather::name_of_root;
-use super::key::StageNumber;
-use super::report::below;
-use super::{Changed, Item, Reply, Run, Transaction};
+use super::report::prefix_below;
+use super::{Changed, Item, Reply, Run, Transaction, key};
+use crate::id::{ItemId, RunName};
 use crate::item::Origin;
 use crate::name::hash;
 
 /// An item without its lists, which are long in a `reduce`.
 #[derive(Deserialize)]
 struct Header {
-    id: String,
-    root: String,
-    run: String,
+    id: ItemId,
+    root: ItemId,
+    run: RunName,
     #[serde(default)]
-    shared_with: Vec<String>,
+    shared_with: Vec<RunName>,
     origin: Option<Origin>,
 }
 
 /// The submissions, by name.
-type Runs = BTreeMap<String, Run>;
+type Runs = BTreeMap<RunName, Run>;
 
 impl Transaction<'_> {
     /// Removes replaced results of the submissions that ended longer than `retention` ago.
@@ -36,7 +36,7 @@ impl Transaction<'_> {
         self.queue.save(self.records)?;
         let mut runs = Runs::new();
         self.each(b'r', |_, key, value| {
-            let name = String::from_utf8_lossy(&key[1..]).into_owned();
+            let name = key::run_name(key);
             runs.insert(name, serde_json::from_slice(value)?);
             Ok(())
         })?;
@@ -67,7 +67,7 @@ impl Transaction<'_> {
     }
 
     /// The ids of the inputs in `old_runs` of which a call with the same arguments has submitted another version since.
-    fn replaced_inputs(&self, runs: &Runs, old_runs: &Runs) -> Result<Vec<String>> {
+    fn replaced_inputs(&self, runs: &Runs, old_runs: &Runs) -> Result<Vec<ItemId>> {
         let mut latest: BTreeMap<u64, u64> = BTreeMap::new();
         self.each_header(|item| {
             if let Some((input, sequence)) = item.version(runs) {
@@ -88,8 +88,8 @@ impl Transaction<'_> {
     }
 
     /// For each of `old_runs` that has no input left: the ids of its `reduce` items and their followers.
-    fn reduces_without_inputs(&self, old_runs: &Runs) -> Result<BTreeMap<String, Vec<String>>> {
-        let mut reduces: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    fn reduces_without_inputs(&self, old_runs: &Runs) -> Result<BTreeMap<RunName, Vec<ItemId>>> {
+        let mut reduces: BTreeMap<RunName, Vec<ItemId>> = BTreeMap::new();
         let mut with_inputs = BTreeSet::new();
         self.each_header(|item| {
             if item.is_of_reduce() {
@@ -113,7 +113,7 @@ impl Transaction<'_> {
                 self.forget(stage, item)?;
             }
         }
-        for number in StageNumber::all().take(self.queue.summary.stages.len()) {
+        for number in self.queue.summary.stage_numbers() {
             self.remove_group(number, scope)?;
         }
         Ok(items.len() as u64)
@@ -131,7 +131,7 @@ impl Transaction<'_> {
 
 impl Header {
     fn is_of_reduce(&self) -> bool {
-        let prefix = below(&self.run, "");
+        let prefix = prefix_below(&self.run);
         self.root.starts_with(&prefix) || self.id.starts_with(&prefix)
     }
 

@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
 use super::gather::name_of_root;
-use super::report::below;
+use super::report::{below, prefix_below};
 use super::{File, Item, PlannedOutput, State, Transaction, key, read, write};
+use crate::id::ItemId;
 use crate::item::Origin;
 use crate::pipeline::Stage;
 use crate::records::key_after;
@@ -27,7 +28,7 @@ pub(super) struct Publication {
     /// Sequence number of the last publication that changed the content.
     changed: u64,
     /// The item that has published last.
-    pub(super) item: String,
+    pub(super) item: ItemId,
     /// The latest version that needs this content.
     origin: Option<Origin>,
     #[serde(rename = "at_ms")]
@@ -43,7 +44,11 @@ struct Rank {
 
 impl Transaction<'_> {
     /// Records the outputs that a leased item is about to publish, or takes the lease away if it must not.
-    pub(super) fn begin_publishing(&mut self, id: &str, outputs: &[PlannedOutput]) -> Result<()> {
+    pub(super) fn begin_publishing(
+        &mut self,
+        id: &ItemId,
+        outputs: &[PlannedOutput],
+    ) -> Result<()> {
         let lease = self.queue.leases.get(id).filter(|_| !outputs.is_empty());
         let Some(item) = lease.map(|lease| lease.item.clone()) else {
             return Ok(());
@@ -66,7 +71,7 @@ impl Transaction<'_> {
             if changes && is_older {
                 return self.supersede(&item.root);
             }
-            if changes && previous.item != id && self.is_publishing(&previous.item) {
+            if changes && previous.item != *id && self.is_publishing(&previous.item) {
                 return self.revoke(id, BUSY_PATH_DELAY);
             }
 
@@ -112,7 +117,9 @@ impl Transaction<'_> {
             && (run.sequence > 0 || run.overtaken)
         {
             rank.origin = Some(Origin {
-                source: rank.origin.map_or_else(|| item.run.clone(), |it| it.source),
+                source: rank
+                    .origin
+                    .map_or_else(|| item.run.to_string(), |it| it.source),
                 sequence: run.sequence,
             });
             rank.yields_to_any_source = run.overtaken || !has_its_reduce;
@@ -157,7 +164,7 @@ impl Transaction<'_> {
         self.record_outputs(item, &directory, files)
     }
 
-    pub(super) fn is_publishing(&self, id: &str) -> bool {
+    pub(super) fn is_publishing(&self, id: &ItemId) -> bool {
         self.queue
             .leases
             .get(id)
@@ -202,7 +209,7 @@ impl Transaction<'_> {
             return Ok(false);
         };
         let pipeline = &self.queue.pipeline;
-        if pipeline.stages[stage].collects_runs() {
+        if pipeline[stage].collects_runs() {
             let from = key_after(&key::index(self.number(stage), item));
             let [_, to] = key::all_items_in_state(self.number(stage), State::Done);
             return Ok(!self.records.scan(&from, &to, 1)?.is_empty());
@@ -228,11 +235,11 @@ impl Transaction<'_> {
 
     /// Removes the publications from before this time that no remaining item can depend on.
     pub(super) fn forget_old_publications(&mut self, mut before: WallMs) -> Result<()> {
-        for stage in 0..self.queue.pipeline.stages.len() {
+        for stage in self.queue.pipeline.positions() {
             for state in State::ALL.into_iter().filter(|it| *it != State::Cancelled) {
                 let [from, to] = key::all_items_in_state(self.number(stage), state);
                 for (_, id) in self.records.scan(&from, &to, 1)? {
-                    let oldest = self.item(str::from_utf8(&id)?)?;
+                    let oldest = self.item(&key::read_id(&id)?)?;
                     before = before.min(oldest.map_or(before, |item| item.created_at));
                 }
             }
@@ -245,7 +252,7 @@ impl Transaction<'_> {
 
     /// Where an item publishes, if it may overwrite files there.
     pub(super) fn directory_of(&self, item: &Item) -> Option<String> {
-        let stage = &self.queue.pipeline.stages[self.stage_of(item)?];
+        let stage = &self.queue.pipeline[self.stage_of(item)?];
         let may_overwrite = stage.replaces() && !item.partial && self.collector_of(item).is_none();
         directory_of_stage(stage)
             .filter(|_| may_overwrite)
@@ -255,7 +262,7 @@ impl Transaction<'_> {
 
 /// Whether an item is the result of a `reduce`, or follows from one. That stage may have been edited since.
 pub(super) fn is_of_reduce(item: &Item) -> bool {
-    item.root.starts_with(&below(&item.run, ""))
+    item.root.starts_with(&prefix_below(&item.run))
 }
 
 /// The directory or bucket to which a stage publishes.

@@ -1,14 +1,15 @@
 //! Counts anew for which items each `join` and `reduce` waits, when the queue opens with a pipeline of another shape.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
 use super::gather::{Departure, GroupId};
 use super::report::{following, whole};
 use super::{Item, Run, State, Transaction, key, read, write};
+use crate::id::ItemId;
 use crate::item::{Group, ShapeId};
-use crate::pipeline::{Kind, OnDead};
+use crate::pipeline::{Kind, OnDead, StagePosition};
 use crate::records::key_after;
 
 /// Entries of the index that are read at once.
@@ -27,25 +28,38 @@ impl Transaction<'_> {
     /// Adapts unfinished work to the shape of the pipeline.
     pub(super) fn adopt_shape(&mut self) -> Result<()> {
         let current = self.queue.shapes.current();
-        let previous = self.queue.summary.shape.replace(current);
+        let previous = self.queue.summary.replace_shape(current);
         if previous == Some(current) {
             return Ok(());
         }
 
-        let is_kept: Vec<bool> = (0..self.queue.numbers.len())
-            .map(|at| {
+        let kept: BTreeSet<StagePosition> = self
+            .queue
+            .stages
+            .positions()
+            .filter(|&at| {
                 let name = self.stage_name(at);
                 previous.is_some_and(|shape| self.queue.shapes.keeps(shape, name, |it| it.inflow))
             })
             .collect();
-        self.recount_groups(&is_kept)?;
-        for stage in (0..self.queue.pipeline.stages.len()).filter(|&at| !is_kept[at]) {
+        self.recount_groups(&kept)?;
+        for stage in self
+            .queue
+            .pipeline
+            .positions()
+            .filter(|at| !kept.contains(at))
+        {
             self.cancel_orphaned_rounds(stage)?;
         }
 
         if self.queue.pipeline.discards_unfinished {
             let mut ids = Vec::new();
-            for stage in (0..is_kept.len()).filter(|&at| !is_kept[at]) {
+            for stage in self
+                .queue
+                .stages
+                .positions()
+                .filter(|at| !kept.contains(at))
+            {
                 self.each_without_result(stage, |item| ids.push(item.id))?;
             }
             ids.iter().try_for_each(|id| self.discard(id))?;
@@ -55,7 +69,7 @@ impl Transaction<'_> {
 
     /// Cancels the intermediate steps of a stage that has changed its kind. No group would take their results, and no
     /// rerun of an input would find them.
-    fn cancel_orphaned_rounds(&mut self, stage: usize) -> Result<()> {
+    fn cancel_orphaned_rounds(&mut self, stage: StagePosition) -> Result<()> {
         let mut orphans = Vec::new();
         self.each_without_result(stage, |item| {
             let is_own = |id: &GroupId| item.id.starts_with(&self.round_prefix(id));
@@ -70,7 +84,7 @@ impl Transaction<'_> {
     }
 
     /// Cancels an unfinished item, and everything that would lack its results.
-    fn discard(&mut self, id: &str) -> Result<()> {
+    fn discard(&mut self, id: &ItemId) -> Result<()> {
         if let Some(item) = self.item(id)?.filter(|item| !item.state.is_final()) {
             self.supersede_run(&item.run)?;
             // An intermediate step of a `reduce` is not among the items of its `root`.
@@ -80,8 +94,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// `is_kept` says for each stage whether it gets the same files as before.
-    fn recount_groups(&mut self, is_kept: &[bool]) -> Result<()> {
+    /// `kept` has the stages that get the same files as before.
+    fn recount_groups(&mut self, kept: &BTreeSet<StagePosition>) -> Result<()> {
         let mut complete = Vec::new();
         for (key, tally) in self.tally_groups()? {
             let mut group: Group = read(self.records, &key)?.unwrap_or_default();
@@ -91,7 +105,7 @@ impl Transaction<'_> {
             if !group.fired
                 && group.pending == 0
                 && tally.pending > 0
-                && let Some(run) = self.run(&key::scope_of_group(&key))?
+                && let Some(run) = self.run(&key::scope_of_group(&key).into())?
             {
                 // A new `reduce` would lack the results of the items that are done already.
                 run.superseded |= run.done > 0;
@@ -102,7 +116,7 @@ impl Transaction<'_> {
             group.pending = tally.pending;
             group.dead = tally.dead;
             if stops_waiting {
-                match tally.last_dead.filter(|last| is_kept[last.0.stage]) {
+                match tally.last_dead.filter(|last| kept.contains(&last.0.stage)) {
                     Some(last) => {
                         // The group must wait for the results of earlier groups that are complete too.
                         group.pending = 1;
@@ -137,13 +151,13 @@ impl Transaction<'_> {
 
         self.each(b'r', |_, key, value| {
             if serde_json::from_slice::<Run>(value)?.open {
-                for id in self.groups(None, &whole(str::from_utf8(&key[1..])?)) {
+                for id in self.groups(None, &whole(&key::run_name(key))) {
                     tallies.entry(id.key).or_default().pending += 1;
                 }
             }
             Ok(())
         })?;
-        for stage in 0..self.queue.numbers.len() {
+        for stage in self.queue.stages.positions() {
             self.each_without_result(stage, |item| {
                 for id in self.groups(Some(stage), &item) {
                     let tally = tallies.entry(id.key.clone()).or_default();
@@ -162,9 +176,9 @@ impl Transaction<'_> {
     /// Leaves a group without a result, because its parts were collected for another pipeline. The next rerun of the
     /// input or submission `scope` collects them again.
     fn abandon(&mut self, scope: &str) -> Result<()> {
-        if let Some(run) = self.run(scope)? {
+        if let Some(run) = self.run(&scope.into())? {
             run.superseded = true;
-        } else if let Some(mut root) = self.item(scope)? {
+        } else if let Some(mut root) = self.item(&scope.into())? {
             root.created_in = ShapeId::UNKNOWN;
             self.update(&root)?;
         }
@@ -172,7 +186,7 @@ impl Transaction<'_> {
     }
 
     /// Calls `look` with each unfinished or dead-lettered item of a stage.
-    fn each_without_result(&self, stage: usize, mut look: impl FnMut(Item)) -> Result<()> {
+    fn each_without_result(&self, stage: StagePosition, mut look: impl FnMut(Item)) -> Result<()> {
         for state in State::CANCELLABLE {
             let [mut from, to] = key::all_items_in_state(self.number(stage), state);
             loop {

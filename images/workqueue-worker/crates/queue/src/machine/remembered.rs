@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::{Item, KnownItem, Transaction, key};
+use crate::id::ItemId;
 
 const DAY: Duration = Duration::from_hours(24);
 /// Ids are removed when no command has queried them for this time.
@@ -24,7 +25,7 @@ impl Transaction<'_> {
     }
 
     /// Whether the queue has had this item. A query extends the retention of the id.
-    pub(super) fn is_remembered(&mut self, id: &str) -> Result<bool> {
+    pub(super) fn is_remembered(&mut self, id: &ItemId) -> Result<bool> {
         let key = key::remembered(id);
         let Some(last_used) = self.records.get(&key)? else {
             return Ok(false);
@@ -36,7 +37,7 @@ impl Transaction<'_> {
     }
 
     /// The progress of an item that was removed after it had ended.
-    pub(super) fn remembered(&mut self, id: &str) -> Result<Option<KnownItem>> {
+    pub(super) fn remembered(&mut self, id: &ItemId) -> Result<Option<KnownItem>> {
         let is_remembered = self.is_remembered(id)?;
         Ok(is_remembered.then(|| KnownItem {
             id: id.to_owned(),

@@ -15,8 +15,9 @@ use super::requeue::Withdrawn;
 use super::reuse::Reusable;
 use super::versions::Call;
 use super::{Item, Lease, State, Transaction, read};
+use crate::id::{ItemId, RunName};
 use crate::item::Group;
-use crate::pipeline::Kind;
+use crate::pipeline::{Kind, StagePosition};
 
 /// What a call asks for a known input.
 pub(super) struct Rerun {
@@ -25,13 +26,13 @@ pub(super) struct Rerun {
     /// Whether results are computed again although they are current.
     pub(super) repeats: bool,
     /// The stages whose results are not reused.
-    pub(super) forced: Vec<usize>,
+    pub(super) forced: Vec<StagePosition>,
 }
 
 impl Transaction<'_> {
     /// Replays the input `id`, unless all its items fit the pipeline.
-    pub(super) fn replay(&mut self, call: &mut Call, id: &str, rerun: &Rerun) -> Result<()> {
-        let Some(root) = self.item(id)?.filter(|item| item.root == id) else {
+    pub(super) fn replay(&mut self, call: &mut Call, id: &ItemId, rerun: &Rerun) -> Result<()> {
+        let Some(root) = self.item(id)?.filter(|item| item.root == *id) else {
             return Ok(());
         };
         let family = self.family_of(id, Some(root.clone()))?;
@@ -77,10 +78,10 @@ impl Transaction<'_> {
     }
 
     /// Whether an input has items in one of these stages, or may be part of their intermediate steps.
-    fn is_forced(&self, family: &[Item], forced: &[usize]) -> bool {
+    fn is_forced(&self, family: &[Item], forced: &[StagePosition]) -> bool {
         forced
             .iter()
-            .map(|&at| &self.queue.pipeline.stages[at])
+            .map(|&at| &self.queue.pipeline[at])
             .any(|stage| {
                 matches!(stage.kind, Kind::Gather { fan: Some(_), .. })
                     || (!stage.collects_runs()
@@ -89,12 +90,17 @@ impl Transaction<'_> {
     }
 
     /// Adds an input to the submission `name`. Earlier submissions keep it while their `reduce` can use its results.
-    fn join_call(&mut self, family: &[Item], name: &str, rewired: &BTreeSet<usize>) -> Result<()> {
+    fn join_call(
+        &mut self,
+        family: &[Item],
+        name: &RunName,
+        rewired: &BTreeSet<StagePosition>,
+    ) -> Result<()> {
         if let Some(run) = self.run(name)? {
             run.submitted += 1;
         }
-        let stages = &self.queue.pipeline.stages;
-        if family.iter().all(has_ended) || rewired.iter().any(|&at| stages[at].collects_runs()) {
+        let pipeline = &self.queue.pipeline;
+        if family.iter().all(has_ended) || rewired.iter().any(|&at| pipeline[at].collects_runs()) {
             return self.move_items(family, name);
         }
         for item in family {
@@ -108,12 +114,15 @@ impl Transaction<'_> {
         &self,
         family: &[Item],
         reusable: &[Reusable],
-        mut changed: BTreeSet<usize>,
-        forced: &[usize],
-    ) -> BTreeSet<usize> {
+        mut changed: BTreeSet<StagePosition>,
+        forced: &[StagePosition],
+    ) -> BTreeSet<StagePosition> {
         // The items after a `reduce` belong to no input, and only its next result routes them anew.
         let pipeline = &self.queue.pipeline;
-        for at in (0..pipeline.stages.len()).filter(|&at| pipeline.stages[at].collects_runs()) {
+        for at in pipeline
+            .positions()
+            .filter(|&at| pipeline[at].collects_runs())
+        {
             if pipeline
                 .stages_from(at)
                 .iter()
@@ -123,7 +132,7 @@ impl Transaction<'_> {
             }
         }
 
-        let kept: BTreeSet<&String> = reusable.iter().map(|it| &it.item.id).collect();
+        let kept: BTreeSet<&ItemId> = reusable.iter().map(|it| &it.item.id).collect();
         for item in family.iter().filter(|item| !kept.contains(&item.id)) {
             let has_only_passed = item.state == State::Done && item.worker.is_empty();
             changed.extend(self.position_of(item).filter(|_| !has_only_passed));
@@ -131,7 +140,7 @@ impl Transaction<'_> {
         changed.extend(forced);
         changed
             .iter()
-            .flat_map(|&at| &self.queue.gathers[at])
+            .flat_map(|&at| self.queue.stages.gathers(at))
             .chain(&changed)
             .copied()
             .collect()
@@ -143,12 +152,12 @@ impl Transaction<'_> {
         call: &mut Call,
         root: &Item,
         family: &[Item],
-        changed: &BTreeSet<usize>,
+        changed: &BTreeSet<StagePosition>,
     ) -> Result<()> {
         for name in root.runs() {
             let submission = Item {
                 run: name.clone(),
-                root: name.clone(),
+                root: name.as_str().into(),
                 shared_with: Vec::new(),
                 ..following(root)
             };
@@ -218,9 +227,9 @@ impl Transaction<'_> {
             return self.enqueue(stage, item);
         }
 
-        self.queue.unrouted.clear();
+        self.queue.routing.begin();
         for name in &old.unrouted {
-            if let Some(split) = self.queue.pipeline.index(name) {
+            if let Some(split) = self.queue.pipeline.position(name) {
                 self.count_unrouted(split, &item)?;
             }
         }
@@ -237,7 +246,7 @@ impl Transaction<'_> {
             next.files = delivery.files;
             self.deliver(delivery.stage, next)?;
         }
-        item.unrouted = std::mem::take(&mut self.queue.unrouted);
+        item.unrouted = self.queue.routing.take_unrouted();
         self.finish(stage, item, old.state)
     }
 
@@ -245,8 +254,8 @@ impl Transaction<'_> {
     pub(super) fn repeat_results_of_run(
         &mut self,
         call: &mut Call,
-        id: &str,
-        stages: &[usize],
+        id: &ItemId,
+        stages: &[StagePosition],
     ) -> Result<()> {
         let run = self.indexed_item(id.as_bytes())?.run;
         if !call.repeated_runs.insert(run.clone()) {

@@ -9,9 +9,10 @@ use timestamps::WallMs;
 
 use super::order::{place_below, sort_by_name, with_byte_number};
 use super::{Failure, File, Item, Outcome, Report, State, Timing, Transaction, Verdict};
+use crate::id::{ItemId, RunName};
 use crate::item::ShapeId;
 use crate::name::hash;
-use crate::pipeline::OnDead;
+use crate::pipeline::{OnDead, StagePosition};
 
 /// Pause before an attempt that could not begin is repeated.
 const POSTPONED: Duration = Duration::from_secs(5);
@@ -22,7 +23,7 @@ const ATTEMPTS_MAX: usize = if cfg!(test) { 1 } else { 5 };
 /// An item that follows from an output of another one.
 struct Follower {
     /// Position of the stage that gets the item.
-    stage: usize,
+    stage: StagePosition,
     /// The port from which the output came.
     port: Option<String>,
     item: Item,
@@ -66,7 +67,7 @@ impl Transaction<'_> {
     }
 
     /// Gives the outputs of an item to the next stages, and finishes the item.
-    fn done(&mut self, stage: usize, mut item: Item, files: Vec<File>) -> Result<()> {
+    fn done(&mut self, stage: StagePosition, mut item: Item, files: Vec<File>) -> Result<()> {
         self.queue.counters.done += 1;
         item.routed_in = self.queue.shapes.current();
         if item.started_at > WallMs::ZERO {
@@ -82,24 +83,24 @@ impl Transaction<'_> {
             self.gather(stage, part)?;
             return self.finish(stage, item, State::Done);
         }
-        self.queue.unrouted.clear();
-        self.queue.has_dropped_file = false;
+        self.queue.routing.begin();
+
         for follower in self.followers(stage, &mut item, files) {
             self.deliver(follower.stage, follower.item)?;
         }
-        if self.queue.has_dropped_file && self.queue.shapes.has_changed() {
+        if self.queue.routing.has_dropped_file() && self.queue.shapes.has_changed() {
             item.routed_in = ShapeId::UNKNOWN;
         }
         if item.published.len() == item.outputs.len() {
             item.published.clear();
         }
-        item.unrouted = std::mem::take(&mut self.queue.unrouted);
+        item.unrouted = self.queue.routing.take_unrouted();
         self.finish(stage, item, State::Done)
     }
 
     /// The items that follow from the outputs of an item, with their stages and in their order. Files
     /// that no stage needs stay with the item.
-    fn followers(&self, stage: usize, item: &mut Item, files: Vec<File>) -> Vec<Follower> {
+    fn followers(&self, stage: StagePosition, item: &mut Item, files: Vec<File>) -> Vec<Follower> {
         let pipeline = &self.queue.pipeline;
         let mut ports: BTreeMap<Option<String>, Vec<File>> = BTreeMap::new();
         for mut file in files {
@@ -116,7 +117,7 @@ impl Transaction<'_> {
 
         let mut followers = Vec::new();
         for (port, mut files) in ports {
-            let takers: Vec<usize> = pipeline.takers(stage, port.as_deref()).collect();
+            let takers: Vec<StagePosition> = pipeline.takers(stage, port.as_deref()).collect();
             if takers.is_empty() {
                 item.outputs.extend(files);
                 continue;
@@ -129,7 +130,7 @@ impl Transaction<'_> {
                 let name = file.name.clone();
                 next.files = vec![file].into();
                 for &taker in &takers {
-                    let to = &pipeline.stages[taker].name;
+                    let to = &pipeline[taker].name;
                     let way = match (&port, is_alone) {
                         (None, true) => to.clone(),
                         (None, false) => format!("{to}:{name}"),
@@ -148,11 +149,11 @@ impl Transaction<'_> {
         }
         if followers.len() > 1 {
             // Stable, so that the files for each stage stay in their order.
-            followers.sort_by_key(|follower| &pipeline.stages[follower.stage].name);
+            followers.sort_by_key(|follower| &pipeline[follower.stage].name);
             for (position, follower) in followers.iter_mut().enumerate() {
                 follower.item.place = place_below(&item.place, position);
             }
-            if pipeline.needs_byte_order(stage, &self.queue.gathers[stage]) {
+            if pipeline.needs_byte_order(stage, self.queue.stages.gathers(stage)) {
                 self.add_byte_numbers(&mut followers);
             }
         }
@@ -165,7 +166,7 @@ impl Transaction<'_> {
         positions.sort_by_key(|&position| {
             let Follower { stage, port, item } = &followers[position];
             let file_name = item.files.first().map(|file| &file.name);
-            (&self.queue.pipeline.stages[*stage].name, port, file_name)
+            (&self.queue.pipeline[*stage].name, port, file_name)
         });
         for (byte_number, position) in positions.into_iter().enumerate() {
             if byte_number != position {
@@ -176,7 +177,12 @@ impl Transaction<'_> {
     }
 
     /// Handles a failed attempt: the item is retried, or dead-lettered.
-    pub(super) fn failed(&mut self, at: usize, mut item: Item, mut failure: Failure) -> Result<()> {
+    pub(super) fn failed(
+        &mut self,
+        at: StagePosition,
+        mut item: Item,
+        mut failure: Failure,
+    ) -> Result<()> {
         self.queue.counters.failed += 1;
         failure.at = self.now;
         let verdict = failure.verdict;
@@ -191,7 +197,7 @@ impl Transaction<'_> {
         }
         item.failures += u64::from(verdict == Verdict::Retry);
         item.crashes += u64::from(verdict == Verdict::Crash);
-        let retry = self.queue.pipeline.stages[at].retry;
+        let retry = self.queue.pipeline[at].retry;
         let over = item.failures >= retry.max || item.crashes >= retry.crashes;
         if verdict == Verdict::Dead || over {
             return self.finish(at, item, State::Dead);
@@ -213,7 +219,12 @@ impl Transaction<'_> {
     }
 
     /// Puts an item into a final state, and updates its submission and its groups.
-    pub(super) fn finish(&mut self, stage: usize, mut item: Item, state: State) -> Result<()> {
+    pub(super) fn finish(
+        &mut self,
+        stage: StagePosition,
+        mut item: Item,
+        state: State,
+    ) -> Result<()> {
         self.release_key(stage, &mut item)?;
         item.due_at = WallMs::ZERO;
         let now = self.now;
@@ -231,10 +242,10 @@ impl Transaction<'_> {
 }
 
 /// A placeholder item for a whole submission, which groups wait for while it is open.
-pub(super) fn whole(run: &str) -> Item {
+pub(super) fn whole(run: &RunName) -> Item {
     Item {
         run: run.to_owned(),
-        root: run.to_owned(),
+        root: run.as_str().into(),
         ..Item::default()
     }
 }
@@ -254,13 +265,18 @@ pub(super) fn following(item: &Item) -> Item {
     }
 }
 
-/// The id of an item that follows from another one. Longer ids are replaced by a hash, so that they do
-/// not grow with each stage.
-pub(super) fn below(id: &str, way: &str) -> String {
+/// The id of an item that follows from another one, or from a submission.
+pub(super) fn below(id: &str, way: &str) -> ItemId {
+    (prefix_below(id) + way).into()
+}
+
+/// The beginning of all ids that follow from an item or a submission. Longer ids are replaced by a hash, so that
+/// they do not grow with each stage.
+pub(super) fn prefix_below(id: &str) -> String {
     const ID_BYTES_KEPT: usize = 256;
     match id.len() > ID_BYTES_KEPT {
-        true => format!("~{:016x}>{way}", hash(id)),
-        false => format!("{id}>{way}"),
+        true => format!("~{:016x}>", hash(id)),
+        false => format!("{id}>"),
     }
 }
 

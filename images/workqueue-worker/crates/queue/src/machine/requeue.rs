@@ -11,17 +11,18 @@ use timestamps::WallMs;
 use super::gather::{GroupId, Passed};
 use super::key::{PartKey, StageNumber};
 use super::order::place_below;
-use super::report::{below, following};
+use super::report::{below, following, prefix_below};
 use super::{Again, Changed, Choice, Item, Part, Reply, State, Transaction, key, read, write};
+use crate::id::{ItemId, RunName};
 use crate::item::Group;
 use crate::list::List;
-use crate::pipeline::{Kind, OnDead};
+use crate::pipeline::{Kind, OnDead, StagePosition};
 
 /// Items whose results are taken back.
 #[derive(Default)]
 pub(super) struct Withdrawn {
     /// For each item: the id of the submitted item, and the beginning of the ids of all that follows.
-    origins: BTreeSet<(String, String)>,
+    origins: BTreeSet<(ItemId, String)>,
 }
 
 impl Transaction<'_> {
@@ -69,7 +70,7 @@ impl Transaction<'_> {
     }
 
     /// Starts a finished item again, as if it were new.
-    pub(super) fn try_again(&mut self, id: &str) -> Result<()> {
+    pub(super) fn try_again(&mut self, id: &ItemId) -> Result<()> {
         // An item that was tried again before may have taken this one back, and makes it again.
         let Some(item) = self.item(id)?.filter(|item| item.state.is_final()) else {
             return Ok(());
@@ -95,7 +96,7 @@ impl Transaction<'_> {
     }
 
     /// For a submitted item that may have results: its items in the other first stages.
-    fn other_entries(&self, item: &Item) -> Result<Vec<(usize, Item)>> {
+    fn other_entries(&self, item: &Item) -> Result<Vec<(StagePosition, Item)>> {
         let mut others = Vec::new();
         if item.id == item.root && item.state != State::Dead {
             for (at, id) in self.entry_ids(&item.id).into_iter().skip(1) {
@@ -105,10 +106,10 @@ impl Transaction<'_> {
         Ok(others)
     }
 
-    fn restart(&mut self, stage: usize, mut item: Item) -> Result<()> {
+    fn restart(&mut self, stage: StagePosition, mut item: Item) -> Result<()> {
         self.enter_groups_again(stage, &item)?;
         self.withdraw_results(stage, &item)?;
-        if self.queue.pipeline.stages[stage].run.is_none() {
+        if self.queue.pipeline[stage].run.is_none() {
             return self.pass_on_again(stage, item);
         }
 
@@ -130,8 +131,8 @@ impl Transaction<'_> {
     }
 
     /// Passes on an item of a stage without a command, as if it had just come.
-    fn pass_on_again(&mut self, stage: usize, item: Item) -> Result<()> {
-        if let Kind::Gather { .. } = self.queue.pipeline.stages[stage].kind {
+    fn pass_on_again(&mut self, stage: StagePosition, item: Item) -> Result<()> {
+        if let Kind::Gather { .. } = self.queue.pipeline[stage].kind {
             // The files were collected from other items, and are still the same.
             return self.leave_groups(stage, &item, |_| true);
         }
@@ -140,7 +141,7 @@ impl Transaction<'_> {
         let mut joins = Vec::new();
         for group_id in self.groups(Some(stage), &item) {
             let group: Option<Group> = read(self.records, &group_id.key)?;
-            if let Some(group) = group.filter(|_| group_id.scope == item.id) {
+            if let Some(group) = group.filter(|_| group_id.scope == item.id.as_str()) {
                 joins.push((group_id.key, group.pending));
             }
         }
@@ -166,7 +167,7 @@ impl Transaction<'_> {
     }
 
     /// Makes results of a submitted item again.
-    pub(super) fn make_again(&mut self, id: &str, again: Again) -> Result<()> {
+    pub(super) fn make_again(&mut self, id: &ItemId, again: Again) -> Result<()> {
         let Some(known) = self.item(id)? else {
             return Ok(());
         };
@@ -217,7 +218,7 @@ impl Transaction<'_> {
     }
 
     /// The results of the `reduce` stages for a submission, with the items that follow from them.
-    pub(super) fn results_of_run(&self, run: &str) -> Result<Vec<Item>> {
+    pub(super) fn results_of_run(&self, run: &RunName) -> Result<Vec<Item>> {
         let mut results = Vec::new();
         for stage in &self.queue.pipeline.stages {
             if !stage.collects_runs() {
@@ -231,7 +232,7 @@ impl Transaction<'_> {
     }
 
     /// Makes the groups wait for an item again. Those that wait for dead items still count it.
-    fn enter_groups_again(&mut self, stage: usize, item: &Item) -> Result<()> {
+    fn enter_groups_again(&mut self, stage: StagePosition, item: &Item) -> Result<()> {
         let is_dead = item.state == State::Dead;
         for group_id in self.groups(Some(stage), item) {
             if is_dead && group_id.on_dead == OnDead::Wait {
@@ -253,7 +254,7 @@ impl Transaction<'_> {
         for group_id in self.groups(Some(stage), item) {
             let group = read::<Group>(self.records, &group_id.key)?.unwrap_or_default();
             if !self.can_reopen(&group_id, &group, item)? {
-                let gather = &self.queue.pipeline.stages[group_id.stage].name;
+                let gather = &self.queue.pipeline[group_id.stage].name;
                 return Ok(Some(format!(
                     "item {} was not requeued, because stage {gather} has used its results, and the other \
                      inputs of {gather} have expired or were not stored by an earlier version; `touch` the \
@@ -267,7 +268,7 @@ impl Transaction<'_> {
 
     /// Whether everything that came from a submitted item can be made again from its beginning. This also
     /// works for a `join` of an earlier version, which has not stored the parts that it has joined.
-    fn can_start_over(&self, root: &str) -> Result<bool> {
+    fn can_start_over(&self, root: &ItemId) -> Result<bool> {
         if self.item(root)?.is_none() {
             return Ok(false);
         }
@@ -282,7 +283,7 @@ impl Transaction<'_> {
             for group_id in self.groups(Some(stage), &first) {
                 let group = read::<Group>(self.records, &group_id.key)?.unwrap_or_default();
                 // All parts of such a group come from the submitted item.
-                let is_made_again = group_id.scope == root && group.rounds == 0;
+                let is_made_again = group_id.scope == root.as_str() && group.rounds == 0;
                 if !is_made_again && !self.can_reopen(&group_id, &group, &first)? {
                     return Ok(false);
                 }
@@ -293,7 +294,7 @@ impl Transaction<'_> {
 
     /// Whether the queue knows all files that a group has passed on.
     pub(super) fn can_reopen(&self, id: &GroupId, group: &Group, item: &Item) -> Result<bool> {
-        if id.scope == item.id {
+        if id.scope == item.id.as_str() {
             // All files of the group come from this item, and are made again.
             return Ok(true);
         }
@@ -310,7 +311,7 @@ impl Transaction<'_> {
     }
 
     /// Removes everything that was made from the results of an item.
-    fn withdraw_results(&mut self, stage: usize, item: &Item) -> Result<()> {
+    fn withdraw_results(&mut self, stage: StagePosition, item: &Item) -> Result<()> {
         let mut withdrawn = Withdrawn::default();
         let has_results = item.state != State::Dead;
         if has_results {
@@ -339,7 +340,7 @@ impl Transaction<'_> {
         item: &Item,
         withdrawn: &mut Withdrawn,
     ) -> Result<()> {
-        self.queue.cache.forget_parts(&id.scope);
+        self.queue.cache.forget_parts(&id.run());
         if group.fired {
             self.change_group(id, |group| {
                 group.fired = false;
@@ -411,7 +412,7 @@ impl Transaction<'_> {
                 files: group.passed_files.clone(),
             }));
         }
-        let stage = &self.queue.pipeline.stages[id.stage];
+        let stage = &self.queue.pipeline[id.stage];
         let result = self.item(&below(&id.scope, &stage.name))?;
         Ok(result
             .filter(|result| !result.parts.is_empty() || result.files.is_empty())
@@ -420,7 +421,7 @@ impl Transaction<'_> {
 
     /// The item that a group was passed on as. Without a command, only the items after it have records.
     fn result_of(&self, group_id: &GroupId, item: &Item) -> Result<Item> {
-        let stage = &self.queue.pipeline.stages[group_id.stage];
+        let stage = &self.queue.pipeline[group_id.stage];
         let id = below(&group_id.scope, &stage.name);
         if let Some(result) = self.item(&id)? {
             return Ok(result);
@@ -428,7 +429,7 @@ impl Transaction<'_> {
         let root = if stage.collects_runs() {
             id.clone()
         } else {
-            group_id.scope.clone()
+            group_id.scope.as_str().into()
         };
         Ok(Item {
             id,
@@ -439,8 +440,8 @@ impl Transaction<'_> {
         })
     }
 
-    pub(super) fn round_id(&self, id: &GroupId, round: u64) -> String {
-        let stage = &self.queue.pipeline.stages[id.stage].name;
+    pub(super) fn round_id(&self, id: &GroupId, round: u64) -> ItemId {
+        let stage = &self.queue.pipeline[id.stage].name;
         below(&id.scope, &format!("{stage}:{round}"))
     }
 
@@ -454,12 +455,12 @@ impl Transaction<'_> {
     }
 
     /// Removes an item in any state. No group that waits for it is passed on by that.
-    pub(super) fn remove(&mut self, id: &str) -> Result<()> {
+    pub(super) fn remove(&mut self, id: &ItemId) -> Result<()> {
         let Some(mut item) = self.item(id)? else {
             return Ok(());
         };
         // A worker may still have the item. Its report must not count for the next item with this id.
-        self.queue.summary.epoch_min = self.queue.summary.epoch_min.max(item.epoch);
+        self.queue.summary.retire_epoch(item.epoch);
         self.queue.leases.remove(id);
 
         self.change_runs(&item, |run| {
@@ -470,7 +471,7 @@ impl Transaction<'_> {
             return self.records.remove(&key::item(id));
         };
         for group_id in self.groups(Some(stage), &item) {
-            if group_id.scope == item.id {
+            if group_id.scope == item.id.as_str() {
                 self.remove_group(self.number(group_id.stage), &group_id.scope)?;
                 continue;
             }
@@ -512,7 +513,7 @@ impl Transaction<'_> {
 
 impl Withdrawn {
     fn add_followers(&mut self, item: &Item) {
-        let followers = below(&item.id, "");
+        let followers = prefix_below(&item.id);
         self.origins.insert((item.root.clone(), followers));
     }
 

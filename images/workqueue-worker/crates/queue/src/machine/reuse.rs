@@ -10,13 +10,13 @@ use anyhow::Result;
 
 use super::cache::{Contribution, PartCache};
 use super::gather::GroupId;
-use super::report::below;
+use super::report::prefix_below;
 use super::{Item, Part, State, Transaction, key};
-use crate::pipeline::{Kind, OnDead, Pipeline, Scope};
+use crate::pipeline::{Kind, OnDead, Pipeline, Scope, StagePosition};
 
 /// An item whose stage has not changed.
 pub(super) struct Reusable {
-    pub(super) stage: usize,
+    pub(super) stage: StagePosition,
     pub(super) item: Item,
     /// The outputs that later stages have received.
     pub(super) deliveries: Vec<Contribution>,
@@ -27,7 +27,7 @@ pub(super) struct Reusable {
 struct Received {
     deliveries: Vec<Contribution>,
     /// The stages whose parts have expired.
-    unknown: BTreeSet<usize>,
+    unknown: BTreeSet<StagePosition>,
 }
 
 /// A way from a command to a later stage, with no command, `join` or `reduce` in between.
@@ -36,7 +36,7 @@ struct Route {
     taker: String,
     /// What the further stages add to an id.
     suffix: String,
-    end: usize,
+    end: StagePosition,
 }
 
 impl Transaction<'_> {
@@ -45,7 +45,7 @@ impl Transaction<'_> {
         &mut self,
         root: &Item,
         family: &[Item],
-        forced: &[usize],
+        forced: &[StagePosition],
         cache: &mut PartCache,
     ) -> Result<Vec<Reusable>> {
         let Received {
@@ -60,7 +60,7 @@ impl Transaction<'_> {
                 continue;
             };
             let routes = Route::all_from(&self.queue.pipeline, stage);
-            let has_lost_outputs = item.changed_at < self.queue.summary.expired_before
+            let has_lost_outputs = item.changed_at < self.queue.summary.expired_before()
                 || routes.iter().any(|route| unknown.contains(&route.end))
                 || (item.partial && unknown.contains(&stage));
             let is_done = item.state == State::Done;
@@ -68,7 +68,7 @@ impl Transaction<'_> {
                 continue;
             }
 
-            let prefix = below(&item.id, "");
+            let prefix = prefix_below(&item.id);
             let mut deliveries = by_sender.remove(&prefix).unwrap_or_default();
             deliveries.retain(|it| {
                 is_done
@@ -85,7 +85,7 @@ impl Transaction<'_> {
     }
 
     /// Whether the state of an item is one that the current command and routes of its stage would lead to.
-    fn is_current(&self, stage: usize, item: &Item) -> Result<bool> {
+    fn is_current(&self, stage: StagePosition, item: &Item) -> Result<bool> {
         let has_same_routes =
             (self.queue.shapes).keeps(item.routed_in, &item.stage, |it| &it.outflow);
         let has_run = !item.worker.is_empty();
@@ -95,7 +95,7 @@ impl Transaction<'_> {
             State::Dead => has_run,
             _ => true,
         };
-        Ok(is_valid && self.queue.pipeline.stages[stage].run.is_some() && !self.is_outdated(item))
+        Ok(is_valid && self.queue.pipeline[stage].run.is_some() && !self.is_outdated(item))
     }
 
     fn received(
@@ -123,7 +123,7 @@ impl Transaction<'_> {
             }
         }
 
-        for stage in 0..self.queue.pipeline.stages.len() {
+        for stage in self.queue.pipeline.positions() {
             let group_of = |scope: &str| GroupId {
                 stage,
                 scope: scope.to_owned(),
@@ -157,13 +157,13 @@ fn by_sender(
     deliveries: Vec<Contribution>,
 ) -> BTreeMap<String, Vec<Contribution>> {
     let senders: BTreeMap<String, &Item> =
-        family.iter().map(|it| (below(&it.id, ""), it)).collect();
+        family.iter().map(|it| (prefix_below(&it.id), it)).collect();
     let mut by_sender: BTreeMap<String, Vec<Contribution>> = BTreeMap::new();
     for delivery in deliveries {
         let id = &delivery.part.id;
         // The result of an intermediate step has the id of that step.
         let step = senders
-            .get_key_value(&below(id, ""))
+            .get_key_value(&prefix_below(id))
             .filter(|(_, item)| item.partial);
         let mut ends = id.rmatch_indices('>');
         let sender = step.or_else(|| ends.find_map(|(at, _)| senders.get_key_value(&id[..=at])));
@@ -177,7 +177,7 @@ fn by_sender(
 // === impl Received ===
 
 impl Received {
-    fn add(&mut self, stage: usize, parts: Option<Vec<Contribution>>) {
+    fn add(&mut self, stage: StagePosition, parts: Option<Vec<Contribution>>) {
         if parts.is_none() {
             self.unknown.insert(stage);
         }
@@ -188,10 +188,12 @@ impl Received {
 // === impl Route ===
 
 impl Route {
-    fn all_from(pipeline: &Pipeline, stage: usize) -> Vec<Route> {
+    fn all_from(pipeline: &Pipeline, stage: StagePosition) -> Vec<Route> {
         let mut routes = Vec::new();
-        let stages = pipeline.stages.iter().enumerate();
-        for (at, taker) in stages.filter(|(_, it)| it.follows(&pipeline.stages[stage])) {
+        for (at, taker) in pipeline
+            .iter()
+            .filter(|(_, it)| it.follows(&pipeline[stage]))
+        {
             routes.push(Route {
                 taker: taker.name.clone(),
                 suffix: String::new(),

@@ -11,7 +11,8 @@ use super::{
     Changed, Choice, Content, File, Item, NamedRun, Page, Pause, Reply, RunList, State,
     Transaction, key,
 };
-use crate::pipeline::OnDead;
+use crate::id::{ItemId, RunName};
+use crate::pipeline::{OnDead, StagePosition};
 use crate::records::key_after;
 
 /// Records looked at for one request, so that workers need not wait for long.
@@ -54,7 +55,7 @@ fn has_name(item: &Item, text: &str) -> bool {
 
 impl Transaction<'_> {
     /// Returns the first id for which the queue has no item.
-    pub(super) fn unknown_item<'a>(&self, ids: &'a [String]) -> Result<Option<&'a String>> {
+    pub(super) fn unknown_item<'a>(&self, ids: &'a [ItemId]) -> Result<Option<&'a ItemId>> {
         for id in ids {
             if self.records.get(&key::item(id))?.is_none() {
                 return Ok(Some(id));
@@ -65,9 +66,12 @@ impl Transaction<'_> {
 
     /// Whether a stage is in the pipeline, or was removed from it and still has stored items.
     pub(super) fn knows_stage(&self, name: &str) -> bool {
-        let mut records = self.queue.summary.stages.iter();
-        self.queue.pipeline.index(name).is_some()
-            || records.any(|record| record.name == name && record.has_items())
+        self.queue.pipeline.position(name).is_some()
+            || self
+                .queue
+                .summary
+                .stages()
+                .any(|(_, record)| record.name == name && record.has_items())
     }
 
     /// The error message for an unknown stage.
@@ -106,7 +110,7 @@ impl Transaction<'_> {
         let after = choice.after.as_deref().unwrap_or_default();
         let after = hex::decode(after).unwrap_or_default();
         // A list that is read in several requests continues at a key, so the stages are in the order of their keys.
-        let mut stages: Vec<usize> = (0..self.queue.numbers.len()).collect();
+        let mut stages: Vec<StagePosition> = self.queue.stages.positions().collect();
         stages.sort_by_key(|stage| self.number(*stage));
 
         for stage in stages {
@@ -151,7 +155,7 @@ impl Transaction<'_> {
     }
 
     /// Lists submissions in the order of their names.
-    pub(super) fn runs(&mut self, after: Option<&str>) -> Result<RunList> {
+    pub(super) fn runs(&mut self, after: Option<&RunName>) -> Result<RunList> {
         // Submissions that this transaction has changed are only in memory.
         self.queue.save(self.records)?;
         let [first, end] = key::all(b'r');
@@ -161,7 +165,7 @@ impl Transaction<'_> {
         let mut list = RunList::default();
         for (key, value) in &records {
             list.submissions.push(NamedRun {
-                name: String::from_utf8_lossy(&key[1..]).into_owned(),
+                name: key::run_name(key),
                 run: serde_json::from_slice(value)?,
             });
         }
@@ -196,7 +200,7 @@ impl Transaction<'_> {
         Ok(Reply::Changed(Changed { changed, next }))
     }
 
-    pub(super) fn cancel_item(&mut self, stage: usize, mut item: Item) -> Result<()> {
+    pub(super) fn cancel_item(&mut self, stage: StagePosition, mut item: Item) -> Result<()> {
         // A worker that has the item learns this from its next heartbeat, and cannot finish the item.
         self.queue.leases.remove(&item.id);
         item.epoch = item.epoch.next();
@@ -217,7 +221,7 @@ impl Transaction<'_> {
     pub(super) fn pause(&mut self, pause: &Pause) -> Reply {
         let pipeline = self.queue.pipeline.clone();
         let mut changed = 0;
-        for (at, stage) in pipeline.stages.iter().enumerate() {
+        for (at, stage) in pipeline.iter() {
             if pause.stage.as_ref().is_none_or(|name| *name == stage.name) {
                 self.stage_record(at).paused.clone_from(&pause.reason);
                 changed += 1;

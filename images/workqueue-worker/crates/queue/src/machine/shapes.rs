@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use super::key::StageNumber;
 use super::{Item, Queue, State, Transaction, key, read, write};
 use crate::item::ShapeId;
 use crate::pipeline::shape::{Shape, StageShape};
-use crate::pipeline::{Kind, OnDead, Pipeline, Scope};
+use crate::pipeline::{Kind, OnDead, Pipeline, Scope, StagePosition};
 use crate::records::Records;
 
 /// All shapes of the pipeline so far.
@@ -86,8 +85,8 @@ impl Shapes {
 impl Queue {
     /// Gives positions after those of the pipeline to the removed stages that still have items.
     pub(super) fn add_removed_stages(&mut self) {
-        for (number, record) in StageNumber::all().zip(&self.summary.stages) {
-            if self.numbers.contains(&number) || !record.has_items() {
+        for (number, record) in self.summary.stages() {
+            if self.stages.contains(number) || !record.has_items() {
                 continue;
             }
             // A `reduce` must not go on without a dead-lettered item because the stage of that item was renamed.
@@ -100,11 +99,9 @@ impl Queue {
             let gathers: BTreeSet<_> = last
                 .iter()
                 .flat_map(|stage| &stage.gathers)
-                .filter_map(|name| self.pipeline.index(name))
+                .filter_map(|name| self.pipeline.position(name))
                 .collect();
-            self.gathers.push(Vec::from_iter(gathers));
-            self.numbers.push(number);
-            self.versions.push(String::new());
+            self.stages.add_removed(number, Vec::from_iter(gathers));
         }
     }
 }
@@ -113,7 +110,7 @@ impl Queue {
 
 impl Transaction<'_> {
     /// The stages of the pipeline that would get other files than they got when these items were routed.
-    pub(super) fn rewired_stages(&self, items: &[Item]) -> BTreeSet<usize> {
+    pub(super) fn rewired_stages(&self, items: &[Item]) -> BTreeSet<StagePosition> {
         let shapes = &self.queue.shapes;
         let others: BTreeSet<ShapeId> = items
             .iter()
@@ -123,7 +120,7 @@ impl Transaction<'_> {
 
         let mut rewired = BTreeSet::new();
         for shape in others {
-            for (at, stage) in self.queue.pipeline.stages.iter().enumerate() {
+            for (at, stage) in self.queue.pipeline.iter() {
                 if !shapes.keeps(shape, &stage.name, |it| it.inflow) {
                     rewired.insert(at);
                 }
@@ -140,7 +137,7 @@ impl Transaction<'_> {
 
     /// Does the same as [`Transaction::rewired_stages`] for all items of the input `root`, and adds the first stages in
     /// which it has no item.
-    pub(super) fn stages_to_feed(&self, root: &Item, family: &[Item]) -> BTreeSet<usize> {
+    pub(super) fn stages_to_feed(&self, root: &Item, family: &[Item]) -> BTreeSet<StagePosition> {
         let mut stages = self.rewired_stages(family);
         for (at, id) in self.entry_ids(&root.id) {
             let is_entry = |item: &Item| item.id == id && self.stage_of(item) == Some(at);
@@ -153,8 +150,8 @@ impl Transaction<'_> {
 
     /// Whether the stage could not have such an item with its current settings. This also notices a `kind` that was
     /// edited before the queue recorded shapes.
-    fn is_misplaced(&self, at: usize, item: &Item) -> bool {
-        let stage = &self.queue.pipeline.stages[at];
+    fn is_misplaced(&self, at: StagePosition, item: &Item) -> bool {
+        let stage = &self.queue.pipeline[at];
         let Kind::Gather { on_dead, .. } = stage.kind else {
             return !item.parts.is_empty();
         };

@@ -5,14 +5,17 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 
 use super::{Item, StageStatus, State, Status, Transaction, key};
-use crate::pipeline::Stage;
+use crate::pipeline::{Stage, StagePosition};
 
 impl Transaction<'_> {
     /// Describes all stages. This happens after every change, so it reads one item of each stage at most.
     pub(super) fn status(&self) -> Result<Status> {
         let pipeline = &self.queue.pipeline;
-        let is_listed = |&at: &usize| at < pipeline.stages.len() || self.dead_items(at) > 0;
-        let stages = (0..self.queue.numbers.len())
+        let is_listed = |&at: &StagePosition| pipeline.get(at).is_some() || self.dead_items(at) > 0;
+        let stages = self
+            .queue
+            .stages
+            .positions()
             .filter(is_listed)
             .map(|stage| self.stage_status(stage));
         Ok(Status {
@@ -21,12 +24,12 @@ impl Transaction<'_> {
         })
     }
 
-    fn dead_items(&self, stage: usize) -> u64 {
-        self.queue.summary.stages[self.number(stage).index()].count(State::Dead)
+    fn dead_items(&self, stage: StagePosition) -> u64 {
+        self.queue.record(stage).count(State::Dead)
     }
 
-    fn stage_status(&self, stage: usize) -> Result<StageStatus> {
-        let stage_record = &self.queue.summary.stages[self.number(stage).index()];
+    fn stage_status(&self, stage: StagePosition) -> Result<StageStatus> {
+        let stage_record = self.queue.record(stage);
         let next_item = match stage_record.count(State::Ready) {
             0 => None,
             _ => self.next_ready(stage)?,
@@ -35,14 +38,17 @@ impl Transaction<'_> {
         let mut progress = BTreeMap::new();
         for lease in self.queue.leases.iter() {
             if lease.stage == stage && !lease.progress.is_empty() {
-                progress.insert(lease.item.id.clone(), lease.progress.clone());
+                progress.insert(lease.item.id.to_string(), lease.progress.clone());
             }
         }
-        let settings = self.queue.pipeline.stages.get(stage);
+        let settings = self.queue.pipeline.get(stage);
         let mut blocked_by = 0;
         if settings.is_some_and(Stage::waits_for_dead) {
-            let earlier =
-                (0..self.queue.numbers.len()).filter(|&at| self.queue.gathers[at].contains(&stage));
+            let earlier = self
+                .queue
+                .stages
+                .positions()
+                .filter(|&at| self.queue.stages.gathers(at).contains(&stage));
             blocked_by = earlier.map(|at| self.dead_items(at)).sum();
         }
         Ok(StageStatus {
@@ -55,7 +61,9 @@ impl Transaction<'_> {
                 .map_or(0, |item| self.now.since(item.changed_at).as_millis() as u64),
             progress,
             unrouted: stage_record.unrouted,
-            outdated: settings.map_or(0, |_| stage_record.outdated(&self.queue.versions[stage])),
+            outdated: settings.map_or(0, |_| {
+                stage_record.outdated(self.queue.stages.version(stage))
+            }),
             blocked_by,
             removed: settings.is_none(),
         })
@@ -63,13 +71,13 @@ impl Transaction<'_> {
 
     /// The item of a stage that starts next. `None` also if its record is damaged: one item must not keep
     /// the status of all others from being known.
-    fn next_ready(&self, stage: usize) -> Result<Option<Item>> {
+    fn next_ready(&self, stage: StagePosition) -> Result<Option<Item>> {
         let [from, to] = key::items_in_state(self.number(stage), State::Ready, "");
         let id = self
             .records
             .scan(&from, &to, 1)?
             .pop()
-            .and_then(|(_, id)| String::from_utf8(id).ok());
+            .and_then(|(_, id)| key::read_id(&id).ok());
         Ok(id.and_then(|id| self.item(&id).ok()?))
     }
 }

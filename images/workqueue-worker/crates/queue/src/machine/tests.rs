@@ -98,14 +98,15 @@ impl Bench {
 
     /// An item as it is written.
     pub(super) fn item(&self, id: &str) -> Option<Item> {
-        read(&self.records, &key::item(id)).unwrap()
+        read(&self.records, &key::item(&id.into())).unwrap()
     }
 
     pub(super) fn states(&mut self) -> BTreeMap<String, State> {
         match self.ask(Request::List(Choice::default())) {
-            Reply::Items(Page { items, next: None }) => {
-                items.into_iter().map(|it| (it.id, it.state)).collect()
-            }
+            Reply::Items(Page { items, next: None }) => items
+                .into_iter()
+                .map(|it| (it.id.to_string(), it.state))
+                .collect(),
             other => panic!("{other:?}"),
         }
     }
@@ -121,7 +122,7 @@ impl Bench {
 
 pub(super) fn submitted(id: &str) -> Submitted {
     Submitted {
-        id: id.to_owned(),
+        id: id.into(),
         files: vec![file(id)],
         ..Submitted::default()
     }
@@ -205,7 +206,7 @@ fn failures_and_crashes_have_separate_retry_limits() {
         for item in items {
             match item.id.as_str() {
                 "fails" => assert!(bench.report(&item, failed())),
-                _ => assert!(bench.queue.leases.get("crashes").is_some()),
+                _ => assert!(bench.queue.leases.get(&"crashes".into()).is_some()),
             }
         }
         bench.now = bench
@@ -361,7 +362,7 @@ fn a_submission_is_reduced_in_rounds() {
     let mut bench = Bench::new(&[stage("count", &[]), sum]);
     let items = (0..30).map(|id| submitted(&id.to_string())).collect();
     let more = Submission {
-        run: "all".to_owned(),
+        run: "all".into(),
         more: true,
         items,
     };
@@ -382,12 +383,12 @@ fn a_submission_is_reduced_in_rounds() {
     // More could have come until now.
     let last = vec![submitted("last")];
     bench.ask(Request::Submit(Submission {
-        run: "all".to_owned(),
+        run: "all".into(),
         more: false,
         items: last,
     }));
     work(&mut bench);
-    let Reply::Run(run) = bench.ask(Request::Run("all".to_owned())) else {
+    let Reply::Run(run) = bench.ask(Request::Run("all".into())) else {
         panic!()
     };
     assert_eq!((run.left, run.dead, run.open), (0, 0, false));
@@ -441,7 +442,7 @@ fn a_part_that_is_done_again_counts_once() {
     assert!(bench.done(&items[0], &["one"]) && bench.done(&items[1], &["two"]));
     // The first two are being added already, the third is not there yet.
     let sum = bench.claim(9).remove(0);
-    let ids = vec!["1".to_owned()];
+    let ids = vec!["1".into()];
     bench.ask(Request::Requeue(Choice {
         ids,
         ..Choice::default()
@@ -488,15 +489,15 @@ fn a_submission_that_is_cancelled_has_ended() {
     let mut bench = Bench::new(&[stage("a", &[])]);
     let items = vec![submitted("1")];
     bench.ask(Request::Submit(Submission {
-        run: "r".to_owned(),
+        run: "r".into(),
         more: true,
         items,
     }));
     bench.ask(Request::Cancel(Choice {
-        run: Some("r".to_owned()),
+        run: Some("r".into()),
         ..Choice::default()
     }));
-    let Reply::Run(run) = bench.ask(Request::Run("r".to_owned())) else {
+    let Reply::Run(run) = bench.ask(Request::Run("r".into())) else {
         panic!()
     };
     assert_eq!((run.open, run.left, run.cancelled), (false, 0, 1));
@@ -516,7 +517,7 @@ fn invalid_ids_and_file_names_are_refused() {
     };
     assert!(refuses(|item| item.files[0].name = "../x".to_owned()));
     assert!(refuses(|item| item.files.clear()));
-    assert!(refuses(|item| item.id = "x".repeat(ID_BYTES_MAX + 1)));
+    assert!(refuses(|item| item.id = "x".repeat(ID_BYTES_MAX + 1).into()));
     assert!(!refuses(
         |item| (item.delay_ms, item.ttl_ms) = (u64::MAX, u64::MAX)
     ));
@@ -525,7 +526,7 @@ fn invalid_ids_and_file_names_are_refused() {
         BTreeMap::from([("x".to_owned(), State::Delayed)])
     );
     let choice = Choice {
-        ids: vec!["y".to_owned()],
+        ids: vec!["y".into()],
         ..Choice::default()
     };
     assert_eq!(
@@ -546,7 +547,7 @@ fn invalid_ids_and_file_names_are_refused() {
 fn fsck_names_a_damaged_record() {
     let mut bench = Bench::new(&[stage("a", &[])]);
     bench.submit(&["x", "y"]);
-    bench.records.put(&key::item("x"), b"{").unwrap();
+    bench.records.put(&key::item(&"x".into()), b"{").unwrap();
     let Reply::Checked(Checked {
         checked: 2,
         problems,
@@ -597,10 +598,10 @@ fn the_progress_of_a_submitted_item_counts_all_its_descendants() {
     let stages = [stage("a", &[]), stage("b", &["a"]), stage("c", &["b"])];
     let mut bench = Bench::new(&stages);
     // Ids that follow from long ones are shortened, also on the way.
-    let ids = ["x".to_owned(), "y".repeat(250), "z".repeat(300)];
+    let ids = ["x".to_owned(), "y".repeat(250), "z".repeat(300)].map(ItemId::from);
     bench.submit(&[&ids[0], &ids[1], &ids[2], "x>b"]);
     let left = |bench: &mut Bench| {
-        let asked = [&ids[..], &["unknown".to_owned()]].concat();
+        let asked = [&ids[..], &["unknown".into()]].concat();
         match bench.ask(Request::Known(asked)) {
             Reply::Known(Known { submitted, .. }) => submitted
                 .iter()

@@ -10,27 +10,28 @@ use anyhow::Result;
 
 use super::cache::PartCache;
 use super::{Again, Item, State, Transaction, Version, key};
+use crate::id::{ItemId, RunName};
 use crate::item::Origin;
 use crate::pipeline::Stage;
 
 /// The state of one request that submits items.
 #[derive(Default)]
 pub(super) struct Call {
-    pub(super) run: String,
+    pub(super) run: RunName,
     pub(super) is_open: bool,
     sequence: Option<u64>,
     pub(super) parts: PartCache,
     /// The submissions whose `reduce` results were checked.
-    pub(super) refreshed_runs: BTreeSet<String>,
+    pub(super) refreshed_runs: BTreeSet<RunName>,
     /// The submissions whose `reduce` results were restarted for `again_from`.
-    pub(super) repeated_runs: BTreeSet<String>,
+    pub(super) repeated_runs: BTreeSet<RunName>,
     /// The submissions whose `reduce` stages wait until all inputs of the request are replayed, each with the item from
     /// which their results inherit.
-    pub(super) held: BTreeMap<String, Item>,
+    pub(super) held: BTreeMap<RunName, Item>,
 }
 
 impl Call {
-    pub(super) fn new(run: &str, is_open: bool) -> Call {
+    pub(super) fn new(run: &RunName, is_open: bool) -> Call {
         Call {
             run: run.to_owned(),
             is_open,
@@ -62,7 +63,7 @@ impl Transaction<'_> {
         self.take_slot(&version.slot, &item.id)?;
 
         let Some(mut root) = self.item(&item.id)? else {
-            if self.queue.numbers.len() > 1 && !item.remember {
+            if self.queue.stages.len() > 1 && !item.remember {
                 // Followers expire later than their submitted item, and would be taken for the new ones.
                 self.remove_family(&item.id, &call.run)?;
             }
@@ -146,7 +147,7 @@ impl Transaction<'_> {
         let key = key::source(source);
         if let Some(id) = self.records.get(&key)?
             && id != item.id.as_bytes()
-            && let Some(previous) = self.family(str::from_utf8(&id)?)?.pop()
+            && let Some(previous) = self.family(&key::read_id(&id)?)?.pop()
             && previous.run != item.run
         {
             self.change_runs(&previous, |run| run.overtaken = true)?;
@@ -154,14 +155,14 @@ impl Transaction<'_> {
         self.records.put(&key, item.id.as_bytes())
     }
 
-    fn take_slot(&mut self, slot: &str, id: &str) -> Result<()> {
+    fn take_slot(&mut self, slot: &str, id: &ItemId) -> Result<()> {
         if slot.is_empty() {
             return Ok(());
         }
         let key = key::slot(slot);
         match self.records.get(&key)? {
             Some(previous) if previous == id.as_bytes() => return Ok(()),
-            Some(previous) => self.supersede(str::from_utf8(&previous)?)?,
+            Some(previous) => self.supersede(&key::read_id(&previous)?)?,
             None => {}
         }
         self.records.put(&key, id.as_bytes())
@@ -169,12 +170,12 @@ impl Transaction<'_> {
 
     pub(super) fn forget_old_slots(&mut self) -> Result<()> {
         self.remove_each(key::SLOT, |transaction, id| {
-            Ok(transaction.family(str::from_utf8(id)?)?.is_empty())
+            Ok(transaction.family(&key::read_id(id)?)?.is_empty())
         })
     }
 
     /// Cancels all that remains to be done for an old version.
-    pub(super) fn supersede(&mut self, root: &str) -> Result<()> {
+    pub(super) fn supersede(&mut self, root: &ItemId) -> Result<()> {
         if let Some(item) = self.family(root)?.pop() {
             for run in item.runs() {
                 self.supersede_run(run)?;
@@ -186,7 +187,7 @@ impl Transaction<'_> {
     }
 
     /// Cancels the `reduce` stages of a submission.
-    pub(super) fn supersede_run(&mut self, name: &str) -> Result<()> {
+    pub(super) fn supersede_run(&mut self, name: &RunName) -> Result<()> {
         let collects = self.queue.pipeline.stages.iter().any(Stage::collects_runs);
         if let Some(run) = self.run(name)?.filter(|run| collects && !run.superseded) {
             run.superseded = true;

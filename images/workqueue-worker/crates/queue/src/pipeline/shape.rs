@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Kind, OnDead, Pipeline, Run, Scope, Stage};
+use super::{Kind, OnDead, Pipeline, Run, Scope, Stage, StagePosition};
 use crate::name::hash;
 
 /// The stages of a pipeline, by name.
@@ -35,7 +35,7 @@ impl Pipeline {
         let gathers = self.gathers_after();
 
         let mut shape = Shape::new();
-        for (at, stage) in self.stages.iter().enumerate() {
+        for (at, stage) in self.iter() {
             let (kind, scope, on_dead) = match &stage.kind {
                 Kind::Gather { per, on_dead, fan } => {
                     (json!([per, fan, stage.order]), Some(*per), Some(*on_dead))
@@ -48,15 +48,15 @@ impl Pipeline {
             // The order of the first stages in the file is the order of their collected results.
             let entries: Vec<_> = self
                 .entries()
-                .filter(|&entry| gathers[entry].contains(&at))
-                .map(|entry| &self.stages[entry].name)
+                .filter(|&entry| gathers[entry.index()].contains(&at))
+                .map(|entry| &self[entry].name)
                 .collect();
             let inflow = json!([stage.name, kind, stage.run.is_some(), sources, entries]);
 
-            let later = gathers[at].iter().map(|&it| self.stages[it].name.clone());
+            let later = gathers[at.index()].iter().map(|&it| self[it].name.clone());
             let stage_shape = StageShape {
                 inflow: hash(&inflow.to_string()),
-                outflow: outflows[at].clone(),
+                outflow: outflows[at.index()].clone(),
                 scope,
                 on_dead,
                 gathers: later.collect(),
@@ -68,10 +68,10 @@ impl Pipeline {
 
     /// The positions of a stage and of all stages that depend on it, in their order.
     #[must_use]
-    pub fn stages_from(&self, stage: usize) -> Vec<usize> {
+    pub fn stages_from(&self, stage: StagePosition) -> Vec<StagePosition> {
         let mut found = vec![stage];
-        for (at, later) in self.stages.iter().enumerate().skip(stage + 1) {
-            if found.iter().any(|&it| later.follows(&self.stages[it])) {
+        for (at, later) in self.after(stage) {
+            if found.iter().any(|&it| later.follows(&self[it])) {
                 found.push(at);
             }
         }
@@ -81,13 +81,13 @@ impl Pipeline {
     /// Names of the `join` and `reduce` stages that wait for a dead-lettered item of this stage.
     #[must_use]
     pub fn stages_waiting_for(&self, stage: &str) -> Vec<&str> {
-        self.index(stage)
+        self.position(stage)
             .map(|at| self.stages_from(at))
             .into_iter()
             .flatten()
             .skip(1)
-            .filter(|&at| self.stages[at].waits_for_dead())
-            .map(|at| self.stages[at].name.as_str())
+            .filter(|&at| self[at].waits_for_dead())
+            .map(|at| self[at].name.as_str())
             .collect()
     }
 }

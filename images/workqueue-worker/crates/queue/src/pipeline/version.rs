@@ -14,30 +14,25 @@ impl Pipeline {
         let mut versions = vec![String::new(); self.stages.len()];
         let gathers = self.gathers_after();
         // The last stages come first, because a stage depends on those after it.
-        for (at, stage) in self.stages.iter().enumerate().rev() {
-            let takers = self
-                .stages
-                .iter()
-                .enumerate()
-                .skip(at + 1)
-                .flat_map(|(taker, next)| {
-                    let needs = next.needs.iter().filter(|need| need.stage == stage.name);
-                    let route = &routes[taker];
-                    needs.map(move |need| json!([next.name, need.port, route]))
-                });
+        for (at, stage) in self.iter().rev() {
+            let takers = self.after(at).flat_map(|(taker, next)| {
+                let needs = next.needs.iter().filter(|need| need.stage == stage.name);
+                let route = &routes[taker.index()];
+                needs.map(move |need| json!([next.name, need.port, route]))
+            });
             let takers: Vec<Value> = takers.collect();
 
             // Items pass a stage without a command at once, so its settings belong to the stage before it.
             if passes_on(stage) {
-                routes[at] = json!([stage.kind, takers]);
+                routes[at.index()] = json!([stage.kind, takers]);
             }
             let command = stage.run.as_ref().map(result_settings);
-            let mut version = json!([command, routes[at], takers]).to_string();
+            let mut version = json!([command, routes[at.index()], takers]).to_string();
             // The stages before a `join` note the order of their files, so they must run again for another order.
-            if self.needs_byte_order(at, &gathers[at]) {
+            if self.needs_byte_order(at, &gathers[at.index()]) {
                 version.push_str("bytes");
             }
-            versions[at] = format!("{:08x}", hash(&version) as u32);
+            versions[at.index()] = format!("{:08x}", hash(&version) as u32);
         }
         versions
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use anyhow::{Error, Result};
-use queue::{Epoch, Failure, Outcome, Reply, Report, Request, TransactionResult, Verdict};
+use queue::{Epoch, Failure, ItemId, Outcome, Reply, Report, Request, TransactionResult, Verdict};
 use queue_store::is_full;
 use timestamps::WallMs;
 use tracing::error;
@@ -23,7 +23,7 @@ const FAILURES_MAX: u32 = 3;
 const SUBMISSIONS_MAX: usize = 4096;
 
 /// The id of an item and the epoch of its lease.
-type LeaseId = (String, Epoch);
+type LeaseId = (ItemId, Epoch);
 
 /// The requests that were part of a failed transaction.
 #[derive(Default)]
@@ -109,7 +109,7 @@ impl QueueThread {
         if let Some(suspect) = suspect.filter(|suspect| suspect.failures >= FAILURES_MAX) {
             error!(
                 target: LOG_TARGET,
-                item = report.id,
+                item = report.id.as_str(),
                 error = suspect.last_error,
                 "the result of an item cannot be stored, although the Redis server accepts other changes; the item \
                  is dead-lettered"

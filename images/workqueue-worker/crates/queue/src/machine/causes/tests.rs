@@ -72,7 +72,7 @@ fn fail(bench: &mut Bench, failures: &[(&str, &str)]) {
     bench.submit(&ids);
     for item in bench.claim(u64::MAX) {
         // The items of an earlier call may have been requeued.
-        let Some((_, cause)) = failures.iter().find(|(id, _)| *id == item.id) else {
+        let Some((_, cause)) = failures.iter().find(|(id, _)| item.id == *id) else {
             continue;
         };
         bench.now += Duration::from_millis(1);
@@ -168,7 +168,7 @@ fn many_failed_items_are_read_in_parts() {
         let Reply::Items(Page { items, next }) = bench.ask(Request::List(choice.clone())) else {
             panic!("the items were not listed");
         };
-        found.extend(items.into_iter().map(|item| item.id));
+        found.extend(items.into_iter().map(|item| item.id.to_string()));
         choice.after = next;
         if choice.after.is_none() {
             break;

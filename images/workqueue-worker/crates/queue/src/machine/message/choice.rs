@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::id::{ItemId, RunName};
 use crate::item::State;
 
 /// Chooses items. An item must fulfil all given conditions.
@@ -10,11 +11,11 @@ use crate::item::State;
 #[serde(default, deny_unknown_fields)]
 pub struct Choice {
     /// Ids of items.
-    pub ids: Vec<String>,
+    pub ids: Vec<ItemId>,
     /// Name of a stage.
     pub stage: Option<String>,
     /// Name of a submission.
-    pub run: Option<String>,
+    pub run: Option<RunName>,
     /// State of the items.
     pub state: Option<State>,
     /// Text that the reason or the output of the last failed attempt contains.

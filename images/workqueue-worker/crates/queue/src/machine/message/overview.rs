@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
 use super::{ScaleQuery, unknown_stage_message};
+use crate::id::RunName;
 use crate::item::{Run, State, is_default};
 
 /// What a user can do about a `join` or `reduce` that waits for dead-lettered items.
@@ -52,14 +53,14 @@ pub struct RunList {
     pub submissions: Vec<NamedRun>,
     /// If there are more submissions: the name after which the next request continues.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next: Option<String>,
+    pub next: Option<RunName>,
 }
 
 /// A submission with its name.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct NamedRun {
     /// Name of the submission.
-    pub name: String,
+    pub name: RunName,
     /// Number of its items in each state.
     #[serde(flatten)]
     pub run: Run,

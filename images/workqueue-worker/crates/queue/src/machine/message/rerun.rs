@@ -4,6 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
+use crate::id::ItemId;
+
 /// An edit of the configuration file that the queue does not use.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct UnusedEdit {
@@ -47,7 +49,7 @@ pub enum Staleness {
 #[serde(deny_unknown_fields)]
 pub struct PublishedQuery {
     /// Ids of submitted items, at most 1000.
-    pub ids: Vec<String>,
+    pub ids: Vec<ItemId>,
     /// Whether to list the paths that these items have published. Otherwise the response has the files that only
     /// earlier versions of their inputs have published.
     #[serde(default)]

@@ -51,9 +51,9 @@ struct World {
     had: Vec<(u64, Item)>,
     leases: u64,
     /// The last lease of each item.
-    holders: BTreeMap<String, u64>,
+    holders: BTreeMap<ItemId, u64>,
     /// Which parts went into which item.
-    committed: BTreeMap<String, Vec<String>>,
+    committed: BTreeMap<ItemId, Vec<String>>,
 }
 
 /// Writes so many records, and forgets the rest.
@@ -214,7 +214,7 @@ impl World {
         for some in ids.chunks(7) {
             let items = some.iter().map(|id| submitted(id)).collect();
             self.bench.ask(Request::Submit(Submission {
-                run: "all".to_owned(),
+                run: "all".into(),
                 more: true,
                 items,
             }));
@@ -222,7 +222,7 @@ impl World {
             self.bench.agrees();
         }
         let end = Submission {
-            run: "all".to_owned(),
+            run: "all".into(),
             ..Submission::default()
         };
         self.bench.ask(Request::Submit(end));
@@ -236,7 +236,7 @@ impl World {
             if round % 10 > 0 {
                 continue;
             }
-            let Reply::Run(run) = self.bench.ask(Request::Run("all".to_owned())) else {
+            let Reply::Run(run) = self.bench.ask(Request::Run("all".into())) else {
                 panic!()
             };
             if run.left + run.dead == 0 {
@@ -251,7 +251,7 @@ impl World {
     fn judge(&self, ids: &[String]) {
         for id in ids {
             let parts = id.len() % 3 + 3;
-            let joined = self.committed.get(&format!("{id}>join"));
+            let joined = self.committed.get(format!("{id}>join").as_str());
             let joined = joined.unwrap_or_else(|| panic!("{id} was never joined"));
             let parts: BTreeSet<String> = (0..parts).map(|at| format!("({at})")).collect();
             assert_eq!(

@@ -66,7 +66,7 @@ impl Project {
     }
 
     pub(super) fn known(&mut self, ids: &[&str]) -> Vec<KnownItem> {
-        self.ask(ask::Known(ids.iter().map(|&id| id.to_owned()).collect()))
+        self.ask(ask::Known(ids.iter().map(|&id| id.into()).collect()))
             .submitted
     }
 
@@ -111,7 +111,7 @@ impl Project {
                 ..submitted(id)
             };
             self.ask(ask::Submit(Submission {
-                run: format!("call-{}", self.calls),
+                run: format!("call-{}", self.calls).into(),
                 more: at + 1 < ids.len(),
                 items: vec![item],
             }));
@@ -185,7 +185,7 @@ impl Project {
         self.bench.now += Duration::from_millis(1);
         let item = self.bench.claim(1).pop()?;
         let pipeline = &self.bench.queue.pipeline;
-        let stage = pipeline.stages[pipeline.index(&item.stage)?].clone();
+        let stage = pipeline[pipeline.position(&item.stage)?].clone();
         Some((item, stage))
     }
 
@@ -209,7 +209,7 @@ impl Project {
     }
 
     pub(super) fn left_over(&mut self, ids: &[&str]) -> Vec<String> {
-        let ids = ids.iter().map(|&id| id.to_owned()).collect();
+        let ids = ids.iter().map(|&id| id.into()).collect();
         let files = self
             .ask(ask::Published(PublishedQuery {
                 ids,
@@ -322,7 +322,7 @@ fn a_join_without_needs_runs_beside_another_first_stage() {
     let mut project = Project::new(&stages);
     assert_eq!(project.call(&["a"], None), ["ocr", "pack"]);
     project.ask(ask::Requeue(Choice {
-        ids: vec!["a".to_owned()],
+        ids: vec!["a".into()],
         ..Choice::default()
     }));
     assert_eq!(project.work(9), ["ocr", "pack"]);
@@ -343,7 +343,7 @@ fn a_requeued_part_is_joined_with_the_output_of_the_first_stage() {
     let mut project = Project::new(&stages);
     project.call(&["a"], None);
     project.ask(ask::Requeue(Choice {
-        ids: vec!["a>two".to_owned()],
+        ids: vec!["a>two".into()],
         ..Choice::default()
     }));
     assert_eq!(project.work(9), ["both", "two"]);

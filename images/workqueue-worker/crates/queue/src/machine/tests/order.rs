@@ -13,7 +13,9 @@ fn with_priority(id: &str, priority: u64) -> Submitted {
 }
 
 fn order(bench: &mut Bench, count: usize) -> Vec<String> {
-    (0..count).map(|_| bench.claim(1).remove(0).id).collect()
+    (0..count)
+        .map(|_| bench.claim(1).remove(0).id.to_string())
+        .collect()
 }
 
 #[test]

@@ -49,7 +49,7 @@ impl World {
         let mut bench = Bench::new(&pipeline(fan));
         let items = data.keys().map(|id| submitted(id)).collect();
         bench.ask(Request::Submit(Submission {
-            run: "all".to_owned(),
+            run: "all".into(),
             more: false,
             items,
         }));
@@ -63,7 +63,7 @@ impl World {
 
     fn outputs(&self, item: &Item) -> Vec<String> {
         if item.stage == "split" {
-            let number = self.data[&item.root];
+            let number = self.data[item.root.as_str()];
             let name = |part| {
                 let port = if part % 2 == 0 { "r/" } else { "" };
                 format!("{port}{part}={number}")
@@ -85,7 +85,7 @@ impl World {
 
     fn requeue(&mut self, id: &str) {
         let choice = Choice {
-            ids: vec![id.to_owned()],
+            ids: vec![id.into()],
             ..Choice::default()
         };
         let reply = self.bench.ask(Request::Requeue(choice));
@@ -122,7 +122,7 @@ impl World {
     fn result(&mut self) -> String {
         for _ in 0..100_000 {
             self.step(false);
-            let Reply::Run(run) = self.bench.ask(Request::Run("all".to_owned())) else {
+            let Reply::Run(run) = self.bench.ask(Request::Run("all".into())) else {
                 panic!()
             };
             if run.left == 0 {
@@ -241,7 +241,7 @@ fn a_part_is_made_again_for_a_join_of_an_earlier_version() {
                 };
                 let outputs: Vec<&str> = outputs.iter().map(String::as_str).collect();
                 if item.stage == "join" {
-                    joined.push((item.root.clone(), outputs[0].to_owned()));
+                    joined.push((item.root.to_string(), outputs[0].to_owned()));
                 }
                 assert!(bench.done(&item, &outputs));
             }
@@ -253,12 +253,12 @@ fn a_part_is_made_again_for_a_join_of_an_earlier_version() {
     let mut result = bench.item("x>join").unwrap();
     assert_eq!(result.parts.len(), 2);
     result.parts = crate::List::default();
-    write(&mut bench.records, &key::item("x>join"), &result).unwrap();
+    write(&mut bench.records, &key::item(&"x>join".into()), &result).unwrap();
 
     let parts: Vec<String> = bench.states().into_keys().collect();
     let parts = parts.into_iter().filter(|id| id.starts_with("x>half"));
     let reply = bench.ask(Request::Requeue(Choice {
-        ids: parts.collect(),
+        ids: parts.map(ItemId::from).collect(),
         ..Choice::default()
     }));
     assert!(matches!(reply, Reply::Changed(Changed { changed: 2, .. })));

@@ -42,7 +42,7 @@ fn submit(bench: &mut Bench, run: &str, ids: &[&str]) {
         ..submitted(id)
     };
     let reply = bench.ask(Request::Submit(Submission {
-        run: run.to_owned(),
+        run: run.into(),
         items: ids.iter().map(with_version).collect(),
         more: false,
     }));
@@ -60,13 +60,13 @@ fn pages(item: &Item) -> String {
 fn finish(bench: &mut Bench, item: &Item) {
     let output = match item.stage.as_str() {
         "book" => pages(item),
-        _ => item.root.clone(),
+        _ => item.root.to_string(),
     };
     bench.done(item, &[&output]);
 }
 
 /// Runs all items but the last step of each `reduce`. Returns those steps by their submissions.
-fn work_until_books(bench: &mut Bench) -> BTreeMap<String, Item> {
+fn work_until_books(bench: &mut Bench) -> BTreeMap<RunName, Item> {
     let mut books = BTreeMap::new();
     while let Some(item) = bench.claim(1).pop() {
         if item.stage == "book" && !item.partial {
@@ -115,7 +115,7 @@ fn each_reduce_gets_exactly_the_inputs_of_its_submission() {
                 }
                 1 => {
                     bench.ask(Request::Requeue(Choice {
-                        ids: vec![(*rng.pick(&INPUTS)).to_owned()],
+                        ids: vec![(*rng.pick(&INPUTS)).into()],
                         ..Choice::default()
                     }));
                 }
@@ -161,12 +161,12 @@ fn cancelling_a_submission_leaves_a_shared_input_to_the_other_one() {
         submit(&mut bench, "english", &["c1", "e1"]);
         submit(&mut bench, "german", &["c1", "g1"]);
         bench.ask(Request::Cancel(Choice {
-            run: Some(cancelled.to_owned()),
+            run: Some(cancelled.into()),
             ..Choice::default()
         }));
 
         let books = work_until_books(&mut bench);
-        assert_eq!(Vec::from_iter(books.keys()), [other]);
+        assert_eq!(Vec::from_iter(books.keys()), [&other]);
         assert_eq!(pages(&books[other]), expected);
     }
 }

@@ -1,0 +1,34 @@
+//! Notes the files that reach no stage while the outputs of one item are passed on.
+
+/// The notes about the item that is being passed on.
+#[derive(Default)]
+pub(super) struct RoutingNotes {
+    unrouted: Vec<String>,
+    has_dropped_file: bool,
+}
+
+impl RoutingNotes {
+    /// Forgets the notes about the previous item.
+    pub(super) fn begin(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Notes that the `split` stage with this name had no route for a file.
+    pub(super) fn note_unrouted(&mut self, stage: String) {
+        self.unrouted.push(stage);
+    }
+
+    /// The name of the stage for each file without a route.
+    pub(super) fn take_unrouted(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.unrouted)
+    }
+
+    /// Notes that a file was dropped, because a result of another shape has its place.
+    pub(super) fn note_dropped_file(&mut self) {
+        self.has_dropped_file = true;
+    }
+
+    pub(super) fn has_dropped_file(&self) -> bool {
+        self.has_dropped_file
+    }
+}
