@@ -131,7 +131,7 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
     let handle = builder.start()?;
     report_findings(&pools);
     warn_of_high_memory_limit(args.memory_max);
-    let runtime = handle.start_runtime("io", None)?;
+    let (runtime, timer_origin) = handle.start_runtime_with_origin("io", None)?;
     let pools = runtime.block_on(discovery::prepare(pools, &[]));
     let resolved_names = runtime.block_on(addresses::resolve_new_names(&pools));
 
@@ -156,7 +156,8 @@ fn run(loaded: Loaded<Args>, pools: Pools) -> anyhow::Result<ExitCode> {
     let lookups = addresses::run(Arc::clone(&workers), args.dns_interval);
     handle.spawn("addresses", lookups);
     handle.spawn("discovery", discovery::run(Arc::clone(&workers)));
-    handle.spawn("health-check", health_check::run(Arc::clone(&workers)));
+    let checks = health_check::run(Arc::clone(&workers), timer_origin);
+    handle.spawn("health-check", checks);
     if let Some(statistics) = statistics {
         handle.spawn("statistics", statistics.run());
     }

@@ -10,17 +10,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cache_protocol::Protocol;
+use management::lifecycle::moment;
 use routing::Failure;
 use routing::config::PoolConfig;
 use routing::ejection::Version;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info};
 
 use crate::access::ServerError;
 use crate::session::{Role, Target};
 use crate::workers::{ServedPool, Workers};
 
-/// Minimum pause between two probes of a server.
+/// Minimum time between the starts of two checks of a server.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// Longest wait for a reply if the pool has no timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -37,9 +38,22 @@ enum Probe {
     Version,
 }
 
+/// Repeats failed checks at multiples of [`RETRY_PAUSE`], so that all of them together wake their thread only once.
+#[derive(Clone, Copy)]
+struct Rounds {
+    timer_origin: Instant,
+}
+
+impl Rounds {
+    async fn next(self) {
+        moment(self.timer_origin, RETRY_PAUSE).await;
+    }
+}
+
 /// Checks all servers for as long as the process runs. Each server has its own task, so a slow one does not delay
 /// the others.
-pub(crate) async fn run(workers: Arc<Workers>) {
+pub(crate) async fn run(workers: Arc<Workers>, timer_origin: Instant) {
+    let rounds = Rounds { timer_origin };
     let mut reloaded = workers.reloaded.subscribe();
     loop {
         // The tasks are cancelled when `tasks` is dropped, which happens after each reload.
@@ -51,7 +65,12 @@ pub(crate) async fn run(workers: Arc<Workers>) {
                 } else if !pool.health.has_health_checks() {
                     tasks.spawn(watch_replies(pool.clone(), index));
                 } else if !server.address.is_unknown_primary() {
-                    tasks.spawn(watch_server(Arc::clone(&workers), pool.clone(), index));
+                    tasks.spawn(watch_server(
+                        Arc::clone(&workers),
+                        pool.clone(),
+                        index,
+                        rounds,
+                    ));
                 }
             }
         }
@@ -62,17 +81,18 @@ pub(crate) async fn run(workers: Arc<Workers>) {
 }
 
 /// Checks a server while it fails or is ejected, and finds out its version.
-async fn watch_server(workers: Arc<Workers>, pool: ServedPool, index: usize) {
+async fn watch_server(workers: Arc<Workers>, pool: ServedPool, index: usize, rounds: Rounds) {
     let server = &pool.health.servers[index];
     let link = &pool.links[index];
     loop {
+        let pause_end = Instant::now() + PAUSE_MIN;
         if let Some(until) = server.ejected_until() {
             sleep(until.since(workers.now())).await;
             check_ejected(&pool, index, &workers).await;
         } else if server.version().is_none() {
-            query_version(&pool, index).await;
+            query_version(&pool, index, rounds).await;
         } else if link.is_failing() {
-            check_failing(&pool, index).await;
+            check_failing(&pool, index, rounds).await;
         } else {
             let is_old = pool.conf.protocol == Protocol::Memcache
                 && server.version() < Some(Version::META_SET);
@@ -82,11 +102,11 @@ async fn watch_server(workers: Arc<Workers>, pool: ServedPool, index: usize) {
                 Duration::MAX
             };
             if timeout(pause, link.check_wanted.notified()).await.is_err() {
-                query_version(&pool, index).await;
+                query_version(&pool, index, rounds).await;
             }
             continue;
         }
-        sleep(PAUSE_MIN).await;
+        sleep_until(pause_end).await;
     }
 }
 
@@ -96,29 +116,49 @@ async fn watch_replies(pool: ServedPool, index: usize) {
     loop {
         if !link.is_failing() {
             link.check_wanted.notified().await;
-        } else if replies_to_clients(&pool, index).await {
+        } else if replies_to_clients(&pool, index, sleep(RETRY_PAUSE)).await {
             link.note_recovery();
         }
     }
 }
 
-/// Waits for [`RETRY_PAUSE`]. Returns whether the server has replied to a client meanwhile, and has not failed since.
-async fn replies_to_clients(pool: &ServedPool, index: usize) -> bool {
-    let replies = || pool.server_total(index, |it| &it.responses);
-    let previous_replies = replies();
-    sleep(RETRY_PAUSE).await;
-
-    let server = &pool.health.servers[index];
-    replies() > previous_replies && server.is_live() && server.failures_in_a_row() == 0
+/// Waits for `pause`. Returns whether the server has replied to a client meanwhile, and has not failed since.
+async fn replies_to_clients(
+    pool: &ServedPool,
+    index: usize,
+    pause: impl Future<Output = ()>,
+) -> bool {
+    let previous_replies = reply_count(pool, index);
+    pause.await;
+    serves_clients(pool, index, previous_replies)
 }
 
-/// Checks a server that has failed and still gets requests. This takes at least [`RETRY_PAUSE`], so that a server that
-/// fails now and then does not fill the log.
-async fn check_failing(pool: &ServedPool, index: usize) {
-    let (has_replied, result) = tokio::join!(
-        replies_to_clients(pool, index),
-        query(pool, index, Probe::Ping)
-    );
+/// The number of replies that a server has sent to clients.
+fn reply_count(pool: &ServedPool, index: usize) -> u64 {
+    pool.server_total(index, |it| &it.responses)
+}
+
+/// Whether a server has sent more than `previous_replies` replies to clients, and has not failed since.
+fn serves_clients(pool: &ServedPool, index: usize, previous_replies: u64) -> bool {
+    let server = &pool.health.servers[index];
+    reply_count(pool, index) > previous_replies
+        && server.is_live()
+        && server.failures_in_a_row() == 0
+}
+
+/// Checks a server that has failed and still gets requests. Its recovery is noted only after a pause, so that a server
+/// that fails now and then does not fill the log.
+async fn check_failing(pool: &ServedPool, index: usize, rounds: Rounds) {
+    let previous_replies = reply_count(pool, index);
+    let pause_end = Instant::now() + RETRY_PAUSE;
+    let result = query(pool, index, Probe::Ping).await;
+    if result.is_ok() {
+        sleep_until(pause_end).await;
+    } else if Instant::now() < pause_end {
+        rounds.next().await;
+    }
+
+    let has_replied = serves_clients(pool, index, previous_replies);
     let link = &pool.links[index];
     match result {
         Err(error) if !has_replied => link.note_error(&error),
@@ -145,7 +185,7 @@ async fn check_ejected(pool: &ServedPool, index: usize, workers: &Workers) {
 }
 
 /// Queries the version of a server and stores it.
-async fn query_version(pool: &ServedPool, index: usize) {
+async fn query_version(pool: &ServedPool, index: usize, rounds: Rounds) {
     let server = &pool.health.servers[index];
     let link = &pool.links[index];
     match query(pool, index, Probe::Version).await {
@@ -161,7 +201,7 @@ async fn query_version(pool: &ServedPool, index: usize) {
         }
         Err(error) => {
             link.note_error(&error);
-            if replies_to_clients(pool, index).await {
+            if replies_to_clients(pool, index, rounds.next()).await {
                 link.note_recovery();
             }
         }
