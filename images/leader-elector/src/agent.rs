@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use management::{Latency, NamedMutex};
 use parking_lot::{Mutex, MutexGuard};
-use raft_leases::Boottime;
+use raft_leases::{AtomicBoottime, Boottime, FencingToken};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -104,8 +104,8 @@ pub struct Agent {
     acquire_log: Arc<AcquireLog>,
     /// Wakes the task that watches the deadlines, because a new lease may have an earlier one.
     new_deadline: Notify,
-    /// Until when the liveness check fails, in nanoseconds since boot.
-    broken_until: AtomicU64,
+    /// Until when the liveness check fails.
+    broken_until: AtomicBoottime,
     /// True while this sidecar may hold no leases, because of a pause, a drain or a shutdown.
     stopping: watch::Sender<bool>,
     /// Whether a pause is the reason for `stopping`.
@@ -132,7 +132,7 @@ impl Agent {
             observers: Observers::default(),
             counters: Counters::default(),
             new_deadline: Notify::new(),
-            broken_until: AtomicU64::new(0),
+            broken_until: AtomicBoottime::default(),
             stopping: watch::Sender::new(false),
             is_paused: AtomicBool::new(false),
             tasks: TaskTracker::new(),
@@ -335,16 +335,17 @@ impl Agent {
         let election = &**claim.election;
         let token = claim.token;
         // Token 0 belongs to a candidate that only leaves the queue.
-        let is_lease = token != 0;
+        let is_lease = token != FencingToken::UNSET;
 
         let result = self.backend.resign(claim, successor).await;
         match &result {
             Ok(()) if is_lease => info!(
                 election,
-                token, "the lease was released; another candidate can lead"
+                token = token.0,
+                "the lease was released; another candidate can lead"
             ),
             Err(failure) if is_lease && failure.is_store_failure() => {
-                warn!(election, token, %failure, "releasing the lease failed; the lease will expire");
+                warn!(election, token = token.0, %failure, "releasing the lease failed; the lease will expire");
             }
             _ => {}
         }
@@ -361,13 +362,13 @@ impl Agent {
     /// this sidecar holds for the session.
     #[must_use]
     pub fn with_held_token<'a>(&self, claim: Claim<'a>) -> Claim<'a> {
-        if claim.token != 0 {
+        if claim.token != FencingToken::UNSET {
             return claim;
         }
         let held_token = self.leases().token(claim.election, claim.session);
         let held_token = held_token.or_else(|| self.awaited_resignations.fencing_token(claim));
         Claim {
-            token: held_token.unwrap_or(0),
+            token: held_token.unwrap_or(FencingToken::UNSET),
             ..claim
         }
     }
@@ -402,7 +403,7 @@ impl Agent {
         {
             info!(
                 election = &**election,
-                token = lease.token,
+                token = lease.token.0,
                 "the application became the leader"
             );
             self.follow(election, lease.clone());
@@ -436,7 +437,7 @@ impl Agent {
             self.counters.lost.fetch_add(1, Ordering::Relaxed);
             warn!(
                 election = &*loss.election,
-                token = loss.held_lease.lease.token,
+                token = loss.held_lease.lease.token.0,
                 "the application lost its leadership: the lease was not renewed in time, or was \
                  taken away"
             );

@@ -20,9 +20,9 @@ use tokio_util::task::TaskTracker;
 
 pub use crate::view::View;
 pub use acquire_log::AcquireLog;
-use raft_leases::Boottime;
 use raft_leases::election::Command;
 pub use raft_leases::election::{Acquire, Lease, Session};
+use raft_leases::{Boottime, FencingToken};
 
 /// Future of a backend's result.
 pub type Reply<'a, T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send + 'a>>;
@@ -41,7 +41,7 @@ pub struct Grant {
 pub struct Claim<'a> {
     pub election: &'a Arc<str>,
     pub session: Session,
-    pub token: u64,
+    pub token: FencingToken,
 }
 
 /// How recent the result of a read must be.
@@ -192,13 +192,13 @@ impl<'a> Claim<'a> {
         Self {
             election,
             session,
-            token: 0,
+            token: FencingToken::UNSET,
         }
     }
 
     /// Whether this claim names the lease. Token 0 stands for any token of the session.
     pub(crate) fn matches(self, lease: &Lease) -> bool {
-        self.session == lease.session && [0, lease.token].contains(&self.token)
+        self.session == lease.session && [FencingToken::UNSET, lease.token].contains(&self.token)
     }
 
     /// The command that renews the lease, or the candidate's place in the queue.
@@ -287,7 +287,7 @@ pub trait Backend: Send + Sync {
     fn known_elections(&self) -> Vec<(Arc<str>, View)>;
 
     /// The highest token of an election so far.
-    fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, u64>;
+    fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, FencingToken>;
 
     /// Whether leases can be acquired and renewed.
     ///

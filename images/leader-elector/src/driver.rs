@@ -18,12 +18,12 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use management::Heartbeat;
 use parking_lot::Mutex;
-use raft_leases::Boottime;
 use raft_leases::bootstrap::{Bootstrap, Fence, Hello, Identity};
 use raft_leases::election::{Command, Outcome};
 use raft_leases::replica::{Completed, Options, Replica, StepResults};
 use raft_leases::store::Store;
 use raft_leases::wire::{Frame, Join, RequestNumber};
+use raft_leases::{Boottime, MemberId};
 use tokio::sync::oneshot;
 
 pub use bootstrap::{identity, random};
@@ -48,11 +48,11 @@ pub enum Input {
     /// Another member has sent a frame.
     Frame {
         /// Id of that member.
-        from: u64,
+        from: MemberId,
         frame: Frame,
     },
     /// A frame to this member could not be sent.
-    Unreachable(u64),
+    Unreachable(MemberId),
     /// The connected members.
     Peers(KnownPeers),
     /// A command to carry out. The result may never come.
@@ -83,7 +83,7 @@ pub enum Input {
 /// Sends frames to other members.
 pub trait Peers: Send {
     /// Sends a frame. Returns false if that is impossible.
-    fn send(&self, to: u64, frame: Frame) -> bool;
+    fn send(&self, to: MemberId, frame: Frame) -> bool;
 
     /// Sends a changed hello to the other members.
     fn greet(&self, hello: Hello);
@@ -141,7 +141,7 @@ pub struct Driver {
     /// The connected members.
     known: KnownPeers,
     /// Ids of the members to which this process was ever connected. Kept only with `--follow-pods`.
-    met_members: BTreeSet<u64>,
+    met_members: BTreeSet<MemberId>,
     /// Callers that wait for the result of a command, by the number of the request.
     commands: HashMap<RequestNumber, oneshot::Sender<CommandResult>>,
     /// Callers that wait for a read, by the number of the request.
@@ -373,7 +373,7 @@ impl Driver {
         Ok(())
     }
 
-    fn send(&mut self, frames: Vec<(u64, Frame)>) {
+    fn send(&mut self, frames: Vec<(MemberId, Frame)>) {
         for (to, frame) in frames {
             if !self.peers.send(to, frame)
                 && let Some(replica) = &mut self.replica
@@ -485,7 +485,10 @@ mod tests {
                 msg_type,
                 ..Message::default()
             });
-            assert!(mailbox.send(Input::Frame { from: 1, frame }));
+            assert!(mailbox.send(Input::Frame {
+                from: MemberId(1),
+                frame
+            }));
         };
         send(MessageType::MsgHeartbeatResponse);
         assert!(

@@ -145,9 +145,20 @@ impl LeaderLabel {
             Change::LabelOwn(token) => {
                 let election = election.to_owned();
                 self.pods
-                    .label(own_pod, &LeaseAnnotation { election, token })
+                    .label(
+                        own_pod,
+                        &LeaseAnnotation {
+                            election,
+                            token: token.0,
+                        },
+                    )
                     .await?;
-                info!(label, pod = own_pod, token, "the leader's pod is labelled");
+                info!(
+                    label,
+                    pod = own_pod,
+                    token = token.0,
+                    "the leader's pod is labelled"
+                );
             }
             Change::UnlabelOwn => {
                 self.pods.unlabel(own_pod, None).await?;

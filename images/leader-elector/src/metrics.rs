@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use management::{Families, Metric, Traffic, TrafficKind, TrafficSource};
-use raft_leases::Boottime;
+use raft_leases::{Boottime, FencingToken, MemberId};
 
 use crate::agent::{Agent, AgentConfig, HeldLease};
 use crate::api::{Api, ApiConfig};
@@ -60,9 +60,9 @@ fn parts_without_values() -> Parts {
         elections: vec!["default".into()],
         ..AgentConfig::default()
     };
-    let agent = Agent::new(Single::new("".into(), 0), config);
+    let agent = Agent::new(Single::new("".into(), FencingToken::UNSET), config);
     let api = Api::new(Arc::clone(&agent), ApiConfig::default());
-    let shared = Arc::new(Shared::new("".into(), 0));
+    let shared = Arc::new(Shared::new("".into(), MemberId::NONE));
     let group = Some(GroupParts {
         shared,
         counters: Arc::default(),
@@ -103,7 +103,7 @@ impl Parts {
             "leader_elector_token",
             &["election"],
             "Fencing token of this sidecar's lease; 0 while not leading",
-            samples(|held| held.lease.token as f64),
+            samples(|held| held.lease.token.0 as f64),
         );
         all.gauges(
             "leader_elector_valid_seconds",

@@ -36,6 +36,7 @@ use std::time::Duration;
 use anyhow::Context;
 use management::Listener;
 use management::listener::bind_address;
+use raft_leases::MemberId;
 use raft_leases::bootstrap::{Hello, KnownPeers, SILENCE_MAX};
 use raft_leases::wire::Frame;
 use tokio::net::TcpStream;
@@ -66,9 +67,9 @@ const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Receives frames from other members. Called on the thread of the connections, so it must be fast.
 pub(crate) trait Inbox: Send + Sync {
     /// A member has sent a frame.
-    fn frame(&self, from: u64, frame: Frame);
+    fn frame(&self, from: MemberId, frame: Frame);
     /// The last connection to a member has closed.
-    fn unreachable(&self, id: u64);
+    fn unreachable(&self, id: MemberId);
 }
 
 /// The peer port and all connections, which exist while [`Transport::run`] is polled.

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use raft_leases::FencingToken;
+
 use super::{Agent, HeldLease};
 use crate::backend::{Acquire, Claim, Consistency, Failure, Grant, Session, spawn_release};
 
@@ -161,7 +163,7 @@ impl Agent {
                 .filter(|lease| lease.session == session)
                 .map(|lease| lease.token);
             // With token 0, the resignation also ends a candidacy whose request is still on its way.
-            let token = held_token.or(shown_token).unwrap_or(0);
+            let token = held_token.or(shown_token).unwrap_or(FencingToken::UNSET);
             let claim = Claim {
                 election: &election,
                 session,

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_leases::Boottime;
+use raft_leases::{Boottime, FencingToken};
 
 use crate::backend::{Grant, Lease, Session, View};
 
@@ -82,11 +82,11 @@ pub struct Leases {
     entries: HashMap<Arc<str>, Entry>,
     /// Leases that were released, oldest first. So a resignation can be repeated, and a renewal that was sent earlier
     /// does not bring a lease back.
-    resigned_leases: VecDeque<(Session, u64)>,
+    resigned_leases: VecDeque<(Session, FencingToken)>,
     /// Leases past their deadline. Other sidecars may still believe in them.
-    expired_leases: VecDeque<(Session, u64)>,
+    expired_leases: VecDeque<(Session, FencingToken)>,
     /// Leases that the backend has ended, with the time at which this was known.
-    ended_leases: VecDeque<((Session, u64), Boottime)>,
+    ended_leases: VecDeque<((Session, FencingToken), Boottime)>,
     /// Elections and sessions of the leases that are being withdrawn.
     withdrawals: HashSet<(Arc<str>, Session)>,
 }
@@ -184,7 +184,12 @@ impl Leases {
     }
 
     /// Forgets a lease that is being released, and returns it if this sidecar held it.
-    pub fn resign(&mut self, election: &str, session: Session, token: u64) -> Option<HeldLease> {
+    pub fn resign(
+        &mut self,
+        election: &str,
+        session: Session,
+        token: FencingToken,
+    ) -> Option<HeldLease> {
         if !self.has_resigned(session, token) {
             remember(&mut self.resigned_leases, (session, token));
         }
@@ -201,7 +206,7 @@ impl Leases {
         &mut self,
         election: &Arc<str>,
         session: Session,
-        token: u64,
+        token: FencingToken,
     ) -> Option<Withdrawal> {
         if !self.holds(election, session, token) || self.is_withdrawn(election, session) {
             return None;
@@ -218,7 +223,12 @@ impl Leases {
 
     /// Makes a later withdrawal wait for the application. Returns false if the sidecar does not hold
     /// the lease, or is already withdrawing it.
-    pub fn await_resignation(&mut self, election: &Arc<str>, session: Session, token: u64) -> bool {
+    pub fn await_resignation(
+        &mut self,
+        election: &Arc<str>,
+        session: Session,
+        token: FencingToken,
+    ) -> bool {
         if !self.holds(election, session, token) || self.is_withdrawn(election, session) {
             return false;
         }
@@ -229,7 +239,7 @@ impl Leases {
     }
 
     /// Lets a later withdrawal free the lease at once, unless [`Leases::await_resignation`] has promised to wait.
-    pub fn waive_resignation(&mut self, election: &str, session: Session, token: u64) {
+    pub fn waive_resignation(&mut self, election: &str, session: Session, token: FencingToken) {
         if self.holds(election, session, token)
             && let Some(entry) = self.entries.get_mut(election)
         {
@@ -250,13 +260,13 @@ impl Leases {
 
     /// Whether this lease was released here.
     #[must_use]
-    pub fn has_resigned(&self, session: Session, token: u64) -> bool {
+    pub fn has_resigned(&self, session: Session, token: FencingToken) -> bool {
         self.resigned_leases.contains(&(session, token))
     }
 
     /// Whether this sidecar held the lease and does not any longer, even if other members still show it.
     #[must_use]
-    pub fn is_over(&self, session: Session, token: u64) -> bool {
+    pub fn is_over(&self, session: Session, token: FencingToken) -> bool {
         self.has_resigned(session, token)
             || self.expired_leases.contains(&(session, token))
             || self.end_time((session, token)).is_some()
@@ -268,7 +278,7 @@ impl Leases {
         now: Boottime,
         election: &str,
         session: Session,
-        token: u64,
+        token: FencingToken,
     ) -> Option<Loss> {
         // A renewal with a wrong token does not end the lease with the right one.
         if !self.holds(election, session, token) {
@@ -287,7 +297,7 @@ impl Leases {
         &mut self,
         now: Boottime,
         election: &str,
-        (session, token): (Session, u64),
+        (session, token): (Session, FencingToken),
         view: &View,
     ) -> LeaseCheck {
         if !self.holds(election, session, token) {
@@ -321,7 +331,7 @@ impl Leases {
 
     /// Whether the sidecar holds exactly this lease, even if its deadline has passed.
     #[must_use]
-    pub fn holds(&self, election: &str, session: Session, token: u64) -> bool {
+    pub fn holds(&self, election: &str, session: Session, token: FencingToken) -> bool {
         self.token(election, session) == Some(token)
     }
 
@@ -332,7 +342,7 @@ impl Leases {
         now: Boottime,
         election: &str,
         session: Session,
-        token: u64,
+        token: FencingToken,
     ) -> Option<Duration> {
         let entry = self.entries.get(election)?;
         let holds = self.holds(election, session, token);
@@ -341,7 +351,7 @@ impl Leases {
 
     /// Token of the lease that a session holds, even if its deadline has passed.
     #[must_use]
-    pub fn token(&self, election: &str, session: Session) -> Option<u64> {
+    pub fn token(&self, election: &str, session: Session) -> Option<FencingToken> {
         let lease = &self.entries.get(election)?.held_lease.lease;
         (lease.session == session).then_some(lease.token)
     }
@@ -405,7 +415,7 @@ impl Leases {
     }
 
     /// When this sidecar learned that the backend has ended a lease.
-    fn end_time(&self, candidacy: (Session, u64)) -> Option<Boottime> {
+    fn end_time(&self, candidacy: (Session, FencingToken)) -> Option<Boottime> {
         let (_, time) = self
             .ended_leases
             .iter()

@@ -157,7 +157,7 @@ fn payload<'l>(event: &'static str, loss: &'l Loss) -> WebhookPayload<'l> {
         event,
         election: &loss.election,
         holder: &lease.holder,
-        token: lease.token,
+        token: lease.token.0,
         valid_for_ms: millis(remaining),
     }
 }

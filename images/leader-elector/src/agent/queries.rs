@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use raft_leases::FencingToken;
+
 use super::Agent;
 use crate::backend::{Backend, Consistency, Failure, View};
 
@@ -25,8 +27,8 @@ impl Agent {
     pub async fn check(
         &self,
         election: &Arc<str>,
-        token: u64,
-    ) -> Result<(View, Option<u64>), Failure> {
+        token: FencingToken,
+    ) -> Result<(View, Option<FencingToken>), Failure> {
         let view = self.read(election, Consistency::Linearizable).await?;
         let current_token = view.lease.as_ref().map(|lease| lease.token);
         if current_token == Some(token) {

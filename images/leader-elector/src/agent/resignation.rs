@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use raft_leases::FencingToken;
 use tokio_util::sync::CancellationToken;
 
 use super::{Agent, HeldLease};
@@ -18,7 +19,7 @@ pub(super) struct AwaitedResignations(Mutex<HashMap<(Arc<str>, Session), Resigna
 
 #[derive(Debug, Default)]
 struct Resignation {
-    fencing_token: u64,
+    fencing_token: FencingToken,
     done: CancellationToken,
 }
 
@@ -33,7 +34,7 @@ impl AwaitedResignations {
     }
 
     /// The fencing token of a session's lease, if a withdrawal waits for its resignation.
-    pub(super) fn fencing_token(&self, claim: Claim<'_>) -> Option<u64> {
+    pub(super) fn fencing_token(&self, claim: Claim<'_>) -> Option<FencingToken> {
         let key = (Arc::clone(claim.election), claim.session);
         self.0.lock().get(&key).map(|it| it.fencing_token)
     }

@@ -25,8 +25,7 @@ impl Agent {
     /// # Errors
     /// Leadership was lost.
     pub fn liveness(&self) -> anyhow::Result<()> {
-        let until = self.broken_until.load(Ordering::Relaxed);
-        if Boottime::now().as_nanos() < until {
+        if Boottime::now() < self.broken_until.load() {
             bail!(
                 "the application lost its leadership and must be restarted, as --on-lost liveness \
                  demands"
@@ -37,13 +36,13 @@ impl Agent {
 
     /// Lets [`Agent::liveness`] pass again, because the application was probably restarted.
     pub(crate) fn application_lives(&self) {
-        self.broken_until.store(0, Ordering::Relaxed);
+        self.broken_until.store(Boottime::default());
     }
 
     /// Lets [`Agent::liveness`] fail for a while, so that the application is restarted.
     fn application_must_end(&self) {
         let until = Boottime::now() + LIVENESS_FAILS;
-        self.broken_until.store(until.as_nanos(), Ordering::Relaxed);
+        self.broken_until.store(until);
     }
 
     /// Releases all leases, and acquires none from now on. Returns at once; the work is done when [`Agent::in_flight`]
@@ -120,7 +119,7 @@ impl Agent {
             self.stop_application(&withdrawal).await;
             info!(
                 election = &**election,
-                token = claim.token,
+                token = claim.token.0,
                 "keeping the lease until the application resigns or its deadline passes"
             );
             let deadline = sleep_until(withdrawal.held_lease.deadline);

@@ -193,7 +193,7 @@ impl Agent {
         transfers.insert(Arc::clone(election), Arc::clone(&transfer));
         info!(
             election = &**election,
-            token = lease.token,
+            token = lease.token.0,
             successor = &**successor,
             remaining_ms = management::duration::millis(transfer.remaining()),
             "transferring the lease: the successor leads when the application has resigned or its \

@@ -187,7 +187,7 @@ impl Leading {
                 Err(failure) if logged_reasons.is_new(&failure.to_string()) => {
                     tracing::warn!(
                         election = &**election,
-                        token,
+                        token = token.0,
                         %failure,
                         "renewing the lease of an open connection failed; trying again until the \
                          lease expires"

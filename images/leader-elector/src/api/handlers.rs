@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::join_all;
 use management::Slot;
-use raft_leases::Boottime;
+use raft_leases::{Boottime, FencingToken};
 
 use super::Api;
 use super::batch::{RenewalResult, RenewalResults};
@@ -80,7 +80,7 @@ impl Api {
         let (election, session, token) = self.candidacy(scope, &bytes, |bytes| {
             let body: RenewBody = parse(bytes)?;
             await_resign = body.await_resign;
-            Ok((body.session.0, body.token))
+            Ok((body.session.0, FencingToken(body.token)))
         })?;
         let claim = Claim {
             election: &election,
@@ -194,7 +194,7 @@ impl Api {
             let body: ResignBody = parse(bytes)?;
             body.check()?;
             successor = body.successor.map(Arc::from);
-            Ok((body.session.0, body.token))
+            Ok((body.session.0, FencingToken(body.token)))
         })?;
         let claim = Claim {
             election: &election,
@@ -211,7 +211,7 @@ impl Api {
     async fn check(&self, election: &Arc<str>, body: Body) -> ApiResult {
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let CheckBody { token } = parse(&bytes)?;
-        match self.agent.check(election, token).await? {
+        match self.agent.check(election, FencingToken(token)).await? {
             (_, None) => Ok(ok(&Current { current: true })),
             (view, Some(highest)) => Err(Problem::stale(view.lease.as_ref(), highest)),
         }
@@ -350,8 +350,8 @@ impl Api {
         &self,
         scope: Scope,
         bytes: &Bytes,
-        read: impl FnOnce(&[u8]) -> Result<(Session, u64), Problem>,
-    ) -> Result<(Arc<str>, Session, u64), Problem> {
+        read: impl FnOnce(&[u8]) -> Result<(Session, FencingToken), Problem>,
+    ) -> Result<(Arc<str>, Session, FencingToken), Problem> {
         let names_no_election = scope == Scope::Plain;
         let election = self.election(scope);
         if names_no_election && bytes.is_empty() {
@@ -359,7 +359,9 @@ impl Api {
                 return Ok((election, lease.session, lease.token));
             }
             return match self.agent.awaited_session(&election) {
-                Some(session) if self.agent.config().await_resign => Ok((election, session, 0)),
+                Some(session) if self.agent.config().await_resign => {
+                    Ok((election, session, FencingToken::UNSET))
+                }
                 _ => Err(Problem::not_holder(None)),
             };
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use management::duration::millis;
+use raft_leases::FencingToken;
 use serde::Serialize;
 
 use super::response::Leader;
@@ -112,10 +113,10 @@ impl Problem {
         Self::new(StatusCode::CONFLICT, "not_holder", message).with_leader(leader)
     }
 
-    pub(super) fn stale(leader: Option<&Lease>, highest: u64) -> Self {
+    pub(super) fn stale(leader: Option<&Lease>, highest: FencingToken) -> Self {
         let message = "the token does not belong to the current lease, so its sender does not lead";
         let problem = Self::new(StatusCode::CONFLICT, "stale", message).with_leader(leader);
-        problem.with(|shape| shape.highest = Some(highest))
+        problem.with(|shape| shape.highest = Some(highest.0))
     }
 
     pub(super) fn not_leader(leader: Option<&Lease>) -> Self {

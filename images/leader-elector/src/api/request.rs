@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_leases::FencingToken;
 use raft_leases::election::{METADATA_BYTES_MAX, REQUEST_ID_BYTES_MAX};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
@@ -179,7 +180,7 @@ impl Renewal {
         Claim {
             election: &self.election,
             session: self.session.0,
-            token: self.token,
+            token: FencingToken(self.token),
         }
     }
 }

@@ -158,7 +158,7 @@ impl<'s> Held<'s> {
             election,
             holder: &lease.holder,
             session: SessionText(lease.session),
-            token: lease.token,
+            token: lease.token.0,
             ttl_ms: millis(lease.ttl),
             valid_for_ms: millis(held_lease.valid_for(now)),
             deadline_boottime_ns: deadline.as_nanos(),
@@ -175,7 +175,7 @@ impl<'s> Leads<'s> {
             is_leader: true,
             election,
             holder: &held_lease.lease.holder,
-            token: held_lease.lease.token,
+            token: held_lease.lease.token.0,
             valid_for_ms: millis(held_lease.valid_for(now)),
             deadline_boottime_ns: held_lease.deadline.as_nanos(),
         }
@@ -193,7 +193,7 @@ impl Leader {
             .and_then(|text| RawValue::from_string(text.to_string()).ok());
         Self {
             holder: (&*lease.holder).into(),
-            token: lease.token,
+            token: lease.token.0,
             metadata,
         }
     }

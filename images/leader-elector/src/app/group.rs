@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use management::{Critical, Handle};
+use raft_leases::MemberId;
 use raft_leases::bootstrap::{FencingState, Hello, KnownPeers, PodState, fencing_delay};
 use raft_leases::replica::Options;
 use raft_leases::store::{DiskStore, MemoryStore, Store};
@@ -73,7 +74,7 @@ impl Group {
         let listen = transport.addr();
         info!(
             %listen,
-            id = format_args!("{:016x}", identity.id),
+            id = format_args!("{:016x}", identity.id.0),
             "listening for other members of the group"
         );
         if raft.advertise.is_none() {
@@ -186,7 +187,7 @@ impl Group {
     }
 }
 
-fn options(config: &Config, raft: &RaftConfig, id: u64) -> anyhow::Result<Options> {
+fn options(config: &Config, raft: &RaftConfig, id: MemberId) -> anyhow::Result<Options> {
     Ok(Options {
         id,
         name: Arc::clone(&config.agent.id),
@@ -207,18 +208,18 @@ fn options(config: &Config, raft: &RaftConfig, id: u64) -> anyhow::Result<Option
 // === adapters between the driver and the connections ===
 
 impl Inbox for Mailbox {
-    fn frame(&self, from: u64, frame: Frame) {
+    fn frame(&self, from: MemberId, frame: Frame) {
         // If the driver cannot keep up, frames are dropped, as a network may do.
         let _ = self.send(Input::Frame { from, frame });
     }
 
-    fn unreachable(&self, id: u64) {
+    fn unreachable(&self, id: MemberId) {
         let _ = self.send(Input::Unreachable(id));
     }
 }
 
 impl Peers for Outbox {
-    fn send(&self, to: u64, frame: Frame) -> bool {
+    fn send(&self, to: MemberId, frame: Frame) -> bool {
         Outbox::send(self, to, frame)
     }
 

@@ -23,6 +23,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_leases::FencingToken;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -55,7 +56,7 @@ pub struct EtcdConfig {
     /// User name, and the file with the password.
     pub login: Option<(String, PathBuf)>,
     /// Lowest token that may be given.
-    pub token_floor: u64,
+    pub token_floor: FencingToken,
 }
 
 /// Leases in etcd.
@@ -117,7 +118,7 @@ impl Etcd {
             let state = client.state(election).await;
             let state = state.map_err(|error| read_failure(may_be_done, error))?;
             let own_record = state.leader.as_ref().filter(|leader| {
-                let has_token = token == 0 || leader.token == token;
+                let has_token = token == FencingToken::UNSET || leader.token == token;
                 leader.belongs_to(session) && has_token
             });
             let Some(leader) = own_record else {
@@ -263,7 +264,7 @@ impl Backend for Etcd {
         self.client.cache.views.list()
     }
 
-    fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, u64> {
+    fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, FencingToken> {
         Box::pin(async move {
             check_name(election)?;
             let state = self.client.state(election).await.map_err(no_effect)?;

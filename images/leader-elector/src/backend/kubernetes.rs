@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use raft_leases::FencingToken;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -71,7 +72,7 @@ pub struct KubernetesConfig {
     /// Present if requests must wait for the files of the ServiceAccount.
     pub late_account: Option<LateAccount>,
     /// Lowest token that may be given.
-    pub token_floor: u64,
+    pub token_floor: FencingToken,
     /// Default time to live of leases, from which the timeouts of requests follow.
     pub ttl: Duration,
 }
@@ -304,11 +305,14 @@ impl Backend for Kubernetes {
         self.objects.views.list()
     }
 
-    fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, u64> {
+    fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, FencingToken> {
         Box::pin(async move {
             check_name(election)?;
             let last_seen = self.objects.read(election).await.map_err(no_effect)?;
-            Ok(last_seen.object.and_then(|it| it.token()).unwrap_or(0))
+            Ok(last_seen
+                .object
+                .and_then(|it| it.token())
+                .unwrap_or(FencingToken::UNSET))
         })
     }
 

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use raft_leases::Boottime;
 use raft_leases::election::{Command, Lease, Outcome};
 use raft_leases::replica::Replica;
+use raft_leases::{Boottime, FencingToken, MemberId};
 use tokio::sync::{oneshot, watch};
 
 use super::{
@@ -263,7 +263,7 @@ impl Backend for Raft {
         self.shared.views()
     }
 
-    fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, u64> {
+    fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, FencingToken> {
         Box::pin(async move {
             self.refresh().await?;
             Ok(self.shared.token_highest(election))
@@ -281,7 +281,7 @@ impl Backend for Raft {
         let id = self.shared.id();
         let name = self.shared.name();
         let members = self.shared.status().members;
-        let is_replaced = |(other, member): (&u64, &raft_leases::replica::Member)| {
+        let is_replaced = |(other, member): (&MemberId, &raft_leases::replica::Member)| {
             *other != id && member.name == *name
         };
         if !members.contains_key(&id) || members.iter().any(is_replaced) {
@@ -298,7 +298,7 @@ impl Backend for Raft {
         reachable.push(self.shared.id());
         let members = status.members.iter().map(|(&id, member)| MemberStatus {
             name: member.name.to_string(),
-            id: format!("{id:016x}"),
+            id: format!("{:016x}", id.0),
             role: match (status.voters.contains(&id), member.witness) {
                 (true, true) => "witness",
                 (true, false) => "voter",

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use raft_leases::Boottime;
 use raft_leases::election::{Command, Outcome};
+use raft_leases::{Boottime, FencingToken};
 use tokio::sync::{Notify, watch};
 
 use self::core::Core;
@@ -48,7 +48,7 @@ impl Single {
     /// Creates a backend with a single member called `name`. Its tokens are above `token_base`. Leases
     /// expire while [`Single::run`] is polled.
     #[must_use]
-    pub fn new(name: Arc<str>, token_base: u64) -> Arc<Self> {
+    pub fn new(name: Arc<str>, token_base: FencingToken) -> Arc<Self> {
         let core = Mutex::new(Core::new(token_base));
         Arc::new(Self {
             name,
@@ -213,7 +213,7 @@ impl Backend for Single {
         self.core().views(Boottime::now())
     }
 
-    fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, u64> {
+    fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, FencingToken> {
         Box::pin(async move { Ok(self.core().token_highest(election)) })
     }
 

@@ -174,6 +174,8 @@ fn entry<'e>(entries: &'e mut BTreeMap<Arc<str>, Entry>, election: &Arc<str>) ->
 
 #[cfg(test)]
 mod tests {
+    use raft_leases::FencingToken;
+
     use std::time::Duration;
 
     use super::*;
@@ -185,7 +187,7 @@ mod tests {
         Some(Lease {
             holder,
             session: Session(token),
-            token,
+            token: FencingToken(token),
             ttl,
             metadata: None,
         })

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kube::config::Kubeconfig;
 use management::{ConfigError, Environment};
+use raft_leases::FencingToken;
 
 use super::raft::{self, RaftConfig};
 use super::values::http_url;
@@ -76,7 +77,7 @@ pub enum BackendConfig {
     /// In the memory of this process.
     Single {
         /// Lowest token that may be given.
-        token_floor: u64,
+        token_floor: FencingToken,
     },
 }
 
@@ -107,7 +108,7 @@ pub(super) fn config(
             BackendConfig::Kubernetes(kubernetes(flags, elections, env, warnings)?)
         }
         BackendKind::Single => BackendConfig::Single {
-            token_floor: flags.args.token_floor,
+            token_floor: FencingToken(flags.args.token_floor),
         },
     };
     refuse_foreign(flags, warnings)?;
@@ -164,7 +165,7 @@ fn etcd(flags: &Flags<'_>) -> Result<EtcdConfig, ConfigError> {
         ca: args.etcd_ca.clone(),
         identity,
         login,
-        token_floor: args.token_floor,
+        token_floor: FencingToken(args.token_floor),
     })
 }
 
@@ -267,7 +268,7 @@ pub(super) fn api_server(
         token_file,
         ca,
         late_account,
-        token_floor: args.token_floor,
+        token_floor: FencingToken(args.token_floor),
         ttl,
     })
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use management::{ConfigError, Secret, WatchedFile};
+use raft_leases::FencingToken;
 use raft_leases::bootstrap::{AWAITED_TTL_MAX, GROUP_NAME_BYTES_MAX};
 
 use super::values::name;
@@ -56,7 +57,7 @@ pub struct RaftConfig {
     /// Ticks between two heartbeats. Fewer than `election_ticks`.
     pub heartbeat_ticks: u16,
     /// Lowest token that may be given.
-    pub token_floor: u64,
+    pub token_floor: FencingToken,
 }
 
 /// How members find each other.
@@ -264,7 +265,7 @@ pub(super) fn config(
         tick: args.tick,
         election_ticks,
         heartbeat_ticks,
-        token_floor: args.token_floor,
+        token_floor: FencingToken(args.token_floor),
     };
     let dead_after_min = 2 * config.election_timeout();
     if !args.dead_after.is_zero() && args.dead_after < dead_after_min {

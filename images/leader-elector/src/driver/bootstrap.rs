@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use raft_leases::bootstrap::{Decision, Identity};
 use raft_leases::replica::Replica;
 use raft_leases::store::Store;
-use raft_leases::{Boottime, token_base};
+use raft_leases::{Boottime, MemberId, token_base};
 use tracing::{info, warn};
 
 use super::{Driver, Phase};
@@ -28,7 +28,7 @@ pub fn identity(store: &mut dyn Store, name: &Arc<str>) -> anyhow::Result<Identi
     // The id 0 stands for a missing member.
     let id = random()?.max(1);
     let identity = Identity {
-        id,
+        id: MemberId(id),
         name: Arc::clone(name),
         group: None,
     };

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use raft_leases::Boottime;
 use raft_leases::bootstrap::Hello;
 use raft_leases::pods::Pods;
 use raft_leases::replica::Status;
 use raft_leases::wire::Frame;
+use raft_leases::{Boottime, MemberId};
 
 use super::{Driver, JOIN_PAUSE};
 
@@ -60,13 +60,13 @@ impl Driver {
             }
         }
 
-        let connected: BTreeSet<u64> = &pods.running | &pods.stopping;
+        let connected: BTreeSet<MemberId> = &pods.running | &pods.stopping;
         self.met_members
             .retain(|id| status.members.contains_key(id));
         self.met_members.extend(&connected);
         // A member that this process has never met may have any address at which no member has responded yet.
         let silent = &self.known.silent;
-        let is_listed = |id: &u64| {
+        let is_listed = |id: &MemberId| {
             silent.contains(&Some(*id))
                 || (silent.contains(&None) && !self.met_members.contains(id))
         };

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use management::NamedMutex;
 use parking_lot::Mutex;
-use raft_leases::Boottime;
 use raft_leases::bootstrap::{Fenced, Group};
 use raft_leases::election::{Change, ELECTIONS_MAX, Table};
 use raft_leases::pods::AwaitedVote;
 use raft_leases::replica::Status;
+use raft_leases::{AtomicBoottime, Boottime, FencingToken, MemberId};
 use tokio::sync::watch;
 
 use super::KnownPeers;
@@ -52,8 +52,8 @@ pub struct Shared {
     elections: NamedMutex<HashMap<Arc<str>, WatchedElection>>,
     /// The version of all elections that are not in the map.
     forgotten_version: AtomicU64,
-    /// When this member last heard from the leader of the group, in nanoseconds since boot.
-    contact: AtomicU64,
+    /// When this member last heard from the leader of the group.
+    contact: AtomicBoottime,
     /// When this member was started. No state is older.
     start: Boottime,
     fenced: Mutex<Option<Fenced>>,
@@ -72,7 +72,7 @@ pub struct Shared {
 struct WatchedElection {
     sender: watch::Sender<View>,
     /// The highest token of the election so far.
-    token: u64,
+    token: FencingToken,
 }
 
 // === impl Shared: for readers ===
@@ -86,8 +86,8 @@ impl Shared {
 
     /// Id of this member.
     #[must_use]
-    pub fn id(&self) -> u64 {
-        self.id.load(Ordering::Relaxed)
+    pub fn id(&self) -> MemberId {
+        MemberId(self.id.load(Ordering::Relaxed))
     }
 
     /// Progress of this member in joining a group.
@@ -110,7 +110,7 @@ impl Shared {
 
     /// Ids of the reachable members.
     #[must_use]
-    pub fn reachable(&self) -> Vec<u64> {
+    pub fn reachable(&self) -> Vec<MemberId> {
         self.known.lock().hellos.keys().copied().collect()
     }
 
@@ -161,7 +161,7 @@ impl Shared {
     /// When this member last heard from the leader of the group.
     #[must_use]
     pub fn contact(&self) -> Boottime {
-        Boottime(Duration::from_nanos(self.contact.load(Ordering::Relaxed)))
+        self.contact.load()
     }
 
     /// The time as of which the published state is certainly complete.
@@ -195,11 +195,11 @@ impl Shared {
 
     /// The highest token of an election, as this member has applied it. 0 before the first lease.
     #[must_use]
-    pub fn token_highest(&self, election: &str) -> u64 {
+    pub fn token_highest(&self, election: &str) -> FencingToken {
         self.elections
             .lock()
             .get(election)
-            .map_or(0, |election| election.token)
+            .map_or(FencingToken::UNSET, |election| election.token)
     }
 
     /// Follows an election from now on.
@@ -217,7 +217,13 @@ impl Shared {
                 it.sender.receiver_count() > 0 || it.sender.borrow().lease.is_some()
             });
         }
-        elections.insert(Arc::clone(election), WatchedElection { sender, token: 0 });
+        elections.insert(
+            Arc::clone(election),
+            WatchedElection {
+                sender,
+                token: FencingToken::UNSET,
+            },
+        );
         receiver
     }
 
@@ -236,7 +242,7 @@ impl Shared {
         let mut views = Vec::new();
         for (name, election) in &*self.elections.lock() {
             // An election without a token was watched, but never had a lease.
-            if election.token > 0 {
+            if election.token > FencingToken::UNSET {
                 let view = View {
                     observed,
                     ..election.sender.borrow().clone()
@@ -252,10 +258,10 @@ impl Shared {
 // === impl Shared: for the driver ===
 
 impl Shared {
-    pub(crate) fn new(name: Arc<str>, id: u64) -> Self {
+    pub(crate) fn new(name: Arc<str>, id: MemberId) -> Self {
         Self {
             name,
-            id: AtomicU64::new(id),
+            id: AtomicU64::new(id.0),
             phase: Mutex::default(),
             group: Mutex::default(),
             status: NamedMutex::new("group status", Status::default()),
@@ -266,7 +272,7 @@ impl Shared {
             awaited_vote: Mutex::default(),
             elections: NamedMutex::new("elections", HashMap::new()),
             forgotten_version: AtomicU64::new(0),
-            contact: AtomicU64::new(0),
+            contact: AtomicBoottime::default(),
             start: Boottime::now(),
             fenced: Mutex::default(),
             conflict_until: Mutex::default(),
@@ -296,8 +302,8 @@ impl Shared {
     }
 
     /// Stores that this member has left its group and has a new id. Clients see all leases end.
-    pub(super) fn start_over(&self, id: u64) {
-        self.id.store(id, Ordering::Relaxed);
+    pub(super) fn start_over(&self, id: MemberId) {
+        self.id.store(id.0, Ordering::Relaxed);
         self.set_phase(Phase::Starting);
         self.set_fenced(None);
         *self.group.lock() = None;
@@ -341,7 +347,7 @@ impl Shared {
     }
 
     pub(super) fn set_contact(&self, now: Boottime) {
-        self.contact.store(now.as_nanos(), Ordering::Relaxed);
+        self.contact.store(now);
     }
 
     /// Counts a write to the store.
@@ -413,13 +419,13 @@ mod tests {
 
     #[test]
     fn elections_that_the_table_has_forgotten_are_removed() {
-        let shared = Shared::new("a".into(), 1);
+        let shared = Shared::new("a".into(), MemberId(1));
         for version in 1..=100 {
             let election: Arc<str> = format!("e-{version}").into();
             shared.publish(vec![Change {
                 election,
                 version,
-                token: version,
+                token: FencingToken(version),
                 lease: None,
             }]);
         }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
-use raft_leases::Boottime;
 use raft_leases::bootstrap::{Fenced, GroupId};
+use raft_leases::{Boottime, MemberId};
 
 use super::Shared;
 
@@ -116,7 +116,7 @@ impl Shared {
             );
         }
         // The list of connections may be out of date, but a known leader proves that a majority is reachable.
-        if self.status().leader != 0 {
+        if self.status().leader != MemberId::NONE {
             bail!(
                 "the group does not need to be recovered: it has a Raft leader, and therefore a quorum"
             );
@@ -161,9 +161,9 @@ mod tests {
 
     /// The member `a` in a group whose voters have the ids 1 to 5.
     fn member(id: u64) -> Shared {
-        let shared = Shared::new("a".into(), id);
+        let shared = Shared::new("a".into(), MemberId(id));
         shared.set_status(Status {
-            voters: vec![1, 2, 3, 4, 5],
+            voters: (1..=5).map(MemberId).collect(),
             ..Status::default()
         });
         shared
@@ -173,11 +173,14 @@ mod tests {
     fn connected(ids: &[u64]) -> KnownPeers {
         let hello = |id| Hello {
             id,
-            name: if id == 7 { "a" } else { "b" }.into(),
+            name: if id == MemberId(7) { "a" } else { "b" }.into(),
             ..Hello::default()
         };
         KnownPeers {
-            hellos: ids.iter().map(|&id| (id, hello(id))).collect(),
+            hellos: ids
+                .iter()
+                .map(|&id| (MemberId(id), hello(MemberId(id))))
+                .collect(),
             ..KnownPeers::default()
         }
     }
@@ -214,10 +217,10 @@ mod tests {
 
     #[test]
     fn a_group_with_a_leader_is_not_left() {
-        let shared = Shared::new("a".into(), 1);
+        let shared = Shared::new("a".into(), MemberId(1));
         shared.set_status(Status {
-            leader: 2,
-            voters: vec![1, 2, 3],
+            leader: MemberId(2),
+            voters: vec![MemberId(1), MemberId(2), MemberId(3)],
             ..Status::default()
         });
         let refusal = shared.may_recover(LONG_AFTER).unwrap_err().to_string();

@@ -6,7 +6,7 @@ use anyhow::Context;
 use hyper::body::Bytes;
 use hyper::{Request, header};
 use management::duration::millis;
-use raft_leases::Boottime;
+use raft_leases::{Boottime, FencingToken};
 use reqwest::StatusCode;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -37,7 +37,7 @@ pub(super) struct Sidecar<'c> {
 /// A lease that this process holds.
 pub(super) struct Lease {
     pub(super) election: String,
-    pub(super) token: u64,
+    pub(super) token: FencingToken,
     pub(super) ttl: Duration,
     session: String,
     /// When the lease ends at the earliest. Each renewal moves this.
@@ -125,7 +125,7 @@ impl<'c> Sidecar<'c> {
         let grant: Grant = parse_response(status, &body)?;
         let lease = Lease {
             election: grant.election,
-            token: grant.token,
+            token: FencingToken(grant.token),
             ttl: Duration::from_millis(grant.ttl_ms),
             session: grant.session,
             end: watch::Sender::new(Boottime::now()),
@@ -141,7 +141,8 @@ impl<'c> Sidecar<'c> {
 
     /// Renews a lease. Its time counts from before the request, so a late response never makes it look longer.
     pub(super) async fn renew(&self, lease: &Lease) -> Result<(), RequestError> {
-        let body = json!({ "session": lease.session, "token": lease.token, "await_resign": true });
+        let body =
+            json!({ "session": lease.session, "token": lease.token.0, "await_resign": true });
         let sent_at = Boottime::now();
         let grant: Grant = self.post(&lease.path("renew"), &body, lease.ttl).await?;
         let end = sent_at + Duration::from_millis(grant.valid_for_ms);
@@ -151,7 +152,7 @@ impl<'c> Sidecar<'c> {
 
     /// Releases a lease. A sidecar that has got the request finishes the release, even after a timeout here.
     pub(super) async fn resign(&self, lease: &Lease) {
-        let body = json!({ "session": lease.session, "token": lease.token });
+        let body = json!({ "session": lease.session, "token": lease.token.0 });
         let remaining = lease.end().since(Boottime::now());
         let timeout = remaining.clamp(RESIGN_TIMEOUT_MIN, RESIGN_TIMEOUT_MAX);
         match self.post(&lease.path("resign"), &body, timeout).await {

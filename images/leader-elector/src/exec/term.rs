@@ -97,7 +97,7 @@ impl Term {
             .context("starting the process that supervises the command failed")?;
         info!(
             election = lease.election,
-            token = lease.token,
+            token = lease.token.0,
             "this instance leads; starting the command"
         );
         Ok(Self {

@@ -1,5 +1,6 @@
 //! Decides which pods get or lose the leader's label.
 
+use raft_leases::FencingToken;
 use serde::{Deserialize, Serialize};
 
 /// The lease for which a pod was labelled. The pod has it as an annotation.
@@ -24,9 +25,9 @@ pub(super) struct LabelledPod {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Leadership {
     /// The application of this pod leads, with this token.
-    Here(u64),
+    Here(FencingToken),
     /// The election has no leader, and its last lease had this token.
-    Ended(u64),
+    Ended(FencingToken),
     /// Another pod leads, or the state is unknown.
     NotHere,
 }
@@ -34,7 +35,7 @@ pub(super) enum Leadership {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Change<'a> {
     /// Label this sidecar's pod for the lease with this token.
-    LabelOwn(u64),
+    LabelOwn(FencingToken),
     UnlabelOwn,
     /// Remove the label that a former leader has left behind.
     Unlabel(&'a LabelledPod),
@@ -49,7 +50,7 @@ pub(super) fn changes<'a>(
 ) -> Vec<Change<'a>> {
     let token_of = |pod: &LabelledPod| {
         let mark = pod.mark.as_ref()?;
-        (mark.election == election).then_some(mark.token)
+        (mark.election == election).then_some(FencingToken(mark.token))
     };
     let has_ended = |token| match leadership {
         Leadership::Here(own_token) => token < own_token,
@@ -94,18 +95,24 @@ mod tests {
     fn a_new_leader_removes_the_old_label_before_it_sets_its_own() {
         let labelled = [pod("old", Some(("jobs", 6)))];
         assert_eq!(
-            changes(&labelled, "own", "jobs", Leadership::Here(7)),
-            [Change::Unlabel(&labelled[0]), Change::LabelOwn(7)]
+            changes(&labelled, "own", "jobs", Leadership::Here(FencingToken(7))),
+            [
+                Change::Unlabel(&labelled[0]),
+                Change::LabelOwn(FencingToken(7))
+            ]
         );
     }
 
     #[test]
     fn the_leader_writes_only_if_its_pod_lacks_the_current_token() {
         let labelled = [pod("own", Some(("jobs", 7)))];
-        assert_eq!(changes(&labelled, "own", "jobs", Leadership::Here(7)), []);
         assert_eq!(
-            changes(&labelled, "own", "jobs", Leadership::Here(9)),
-            [Change::LabelOwn(9)]
+            changes(&labelled, "own", "jobs", Leadership::Here(FencingToken(7))),
+            []
+        );
+        assert_eq!(
+            changes(&labelled, "own", "jobs", Leadership::Here(FencingToken(9))),
+            [Change::LabelOwn(FencingToken(9))]
         );
     }
 
@@ -124,7 +131,7 @@ mod tests {
     fn a_follower_removes_the_label_of_a_leader_without_a_successor() {
         let labelled = [pod("dead", Some(("jobs", 7)))];
         assert_eq!(
-            changes(&labelled, "own", "jobs", Leadership::Ended(7)),
+            changes(&labelled, "own", "jobs", Leadership::Ended(FencingToken(7))),
             [Change::Unlabel(&labelled[0])]
         );
     }
@@ -136,10 +143,13 @@ mod tests {
             pod("neighbour", Some(("mail", 1))),
             pod("by-hand", None),
         ];
-        assert_eq!(changes(&labelled, "own", "jobs", Leadership::Ended(7)), []);
         assert_eq!(
-            changes(&labelled, "own", "jobs", Leadership::Here(7)),
-            [Change::LabelOwn(7)]
+            changes(&labelled, "own", "jobs", Leadership::Ended(FencingToken(7))),
+            []
+        );
+        assert_eq!(
+            changes(&labelled, "own", "jobs", Leadership::Here(FencingToken(7))),
+            [Change::LabelOwn(FencingToken(7))]
         );
     }
 }

@@ -124,7 +124,7 @@ fn handle_packets(shared: &Shared, entry: &Entry, session: &mut Session) -> Resu
             return Err(Refused::Foreign);
         }
         let frame = wire::decode(packet.payload).map_err(|_| Refused::Malformed)?;
-        if matches!(&frame, Frame::Raft(message) if message.to != own.id) {
+        if matches!(&frame, Frame::Raft(message) if message.to != own.id.0) {
             return Err(Refused::Misdirected);
         }
         add(&shared.counters.frames_in, 1);

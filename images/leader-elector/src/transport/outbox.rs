@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use raft_leases::MemberId;
 use raft_leases::bootstrap::Hello;
 use raft_leases::wire::Frame;
 
@@ -20,7 +21,7 @@ impl Outbox {
     /// Queues a frame. Returns false if there is no connection to this member, if it belongs to another
     /// group, or if its queue is full. Never waits.
     #[must_use]
-    pub(crate) fn send(&self, to: u64, frame: Frame) -> bool {
+    pub(crate) fn send(&self, to: MemberId, frame: Frame) -> bool {
         let group = self.shared.own_hello.borrow().group_id();
         let route = self.shared.route(to);
         let is_queued = route.is_some_and(|route| route.send(group, &frame));

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use raft_leases::MemberId;
 use raft_leases::bootstrap::Hello;
 use tokio::sync::{Notify, watch};
 
@@ -33,8 +34,8 @@ pub(super) struct Shared {
 struct Table {
     /// Number of the last connection or hello. Newer ones have higher numbers.
     last_number: u64,
-    connections: HashMap<u64, Connection>,
-    routes: HashMap<u64, Arc<Route>>,
+    connections: HashMap<ConnectionId, Connection>,
+    routes: HashMap<MemberId, Arc<Route>>,
     /// Addresses that discovery has found.
     targets: BTreeSet<String>,
     /// Names of the members at those addresses, as far as discovery knows them.
@@ -42,7 +43,7 @@ struct Table {
     /// Addresses at which this member reaches itself.
     own_addresses: BTreeSet<String>,
     /// The member that was last reached at each address of `targets`.
-    last_reached: BTreeMap<String, u64>,
+    last_reached: BTreeMap<String, MemberId>,
     /// Why the last attempt to connect to an address of `targets` has failed.
     obstacles: BTreeMap<String, DialFailure>,
 }
@@ -55,6 +56,10 @@ pub(super) enum DialFailure {
     /// The two sides do not accept each other's secret or certificate.
     Authentication,
 }
+
+/// Identifies a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct ConnectionId(u64);
 
 struct Connection {
     hello: Hello,
@@ -72,9 +77,9 @@ pub(super) struct Target {
 /// A connection in the table. Dropping this removes it.
 pub(super) struct Entry {
     shared: Arc<Shared>,
-    number: u64,
+    connection_id: ConnectionId,
     /// Id of the other member.
-    pub(super) id: u64,
+    pub(super) id: MemberId,
     /// Address of the other side of the connection.
     peer: SocketAddr,
 }
@@ -118,7 +123,7 @@ impl Shared {
     }
 
     /// The newest connection to a member.
-    pub(super) fn route(&self, id: u64) -> Option<Arc<Route>> {
+    pub(super) fn route(&self, id: MemberId) -> Option<Arc<Route>> {
         self.table.lock().routes.get(&id).cloned()
     }
 
@@ -130,7 +135,7 @@ impl Shared {
         target: Option<Target>,
     ) -> Entry {
         let id = hello.id;
-        let number = self.update(|table| {
+        let connection_id = self.update(|table| {
             if let Some(Target { address, .. }) = &target {
                 table.last_reached.insert(address.clone(), hello.id);
             }
@@ -140,13 +145,13 @@ impl Shared {
                 hello_number: number,
                 target,
             };
-            table.connections.insert(number, connection);
-            number
+            table.connections.insert(ConnectionId(number), connection);
+            ConnectionId(number)
         });
         self.new_connection.notify_waiters();
         Entry {
             shared: Arc::clone(self),
-            number,
+            connection_id,
             id,
             peer,
         }
@@ -246,7 +251,7 @@ impl Table {
     }
 
     /// Returns a value for each member, from the connection with the newest hello.
-    fn newest<T>(&self, of: impl Fn(&Connection) -> Option<T>) -> HashMap<u64, T> {
+    fn newest<T>(&self, of: impl Fn(&Connection) -> Option<T>) -> HashMap<MemberId, T> {
         let mut connections: Vec<&Connection> = self.connections.values().collect();
         connections.sort_by_key(|connection| connection.hello_number);
         connections
@@ -257,7 +262,7 @@ impl Table {
 
     /// Whether this member is connected to another one at an address that discovery has found, other
     /// than `address`.
-    fn has_found(&self, id: u64, address: &str) -> bool {
+    fn has_found(&self, id: MemberId, address: &str) -> bool {
         self.connections
             .values()
             .filter(|it| it.hello.id == id)
@@ -285,7 +290,7 @@ impl Table {
     }
 
     /// Ids of the members that the peer list has. A name counts too, because its address may be out of date.
-    fn listed(&self, own: &Hello) -> BTreeSet<u64> {
+    fn listed(&self, own: &Hello) -> BTreeSet<MemberId> {
         let mut ids = BTreeSet::new();
         if self.listed_names.contains(&own.name) || !self.own_addresses.is_disjoint(&self.targets) {
             ids.insert(own.id);
@@ -345,7 +350,7 @@ impl Entry {
         }
         self.shared.update(|table| {
             let number = table.next_number();
-            let Some(connection) = table.connections.get_mut(&self.number) else {
+            let Some(connection) = table.connections.get_mut(&self.connection_id) else {
                 return;
             };
             if let Some(target) = &connection.target {
@@ -362,7 +367,7 @@ impl Drop for Entry {
     fn drop(&mut self) {
         let was_dialed = self
             .shared
-            .update(|table| table.connections.remove(&self.number))
+            .update(|table| table.connections.remove(&self.connection_id))
             .is_some_and(|it| it.target.is_some());
         if was_dialed && self.shared.route(self.id).is_none() {
             self.shared.inbox.unreachable(self.id);

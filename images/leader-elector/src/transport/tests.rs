@@ -41,12 +41,12 @@ struct Channels(
 );
 
 impl Inbox for Channels {
-    fn frame(&self, from: u64, frame: Frame) {
-        let _ = self.0.send((from, frame));
+    fn frame(&self, from: MemberId, frame: Frame) {
+        let _ = self.0.send((from.0, frame));
     }
 
-    fn unreachable(&self, id: u64) {
-        let _ = self.1.send(id);
+    fn unreachable(&self, id: MemberId) {
+        let _ = self.1.send(id.0);
     }
 }
 
@@ -59,7 +59,7 @@ fn secret(text: &str) -> PeerAuth {
 
 fn group(number: u64) -> Group {
     Group::of(vec![Founder {
-        id: number,
+        id: MemberId(number),
         name: "founder".into(),
         witness: false,
     }])
@@ -67,7 +67,7 @@ fn group(number: u64) -> Group {
 
 fn hello(id: u64, name: &str, group: Option<Group>) -> Hello {
     Hello {
-        id,
+        id: MemberId(id),
         name: name.into(),
         witness: false,
         advertise: "".into(),
@@ -115,7 +115,7 @@ impl Node {
         running.spawn(transport.run(targets.subscribe()));
         let _running = running;
         Self {
-            id,
+            id: id.0,
             name,
             address,
             outbox,
@@ -152,7 +152,7 @@ impl Node {
     /// Waits for a connection to a member, and sends it a frame with this text.
     async fn send(&self, to: u64, text: &str) {
         let sending = async {
-            while !self.outbox.send(to, Frame::Remove(text.into())) {
+            while !self.outbox.send(MemberId(to), Frame::Remove(text.into())) {
                 tokio::task::yield_now().await;
             }
         };
@@ -249,7 +249,7 @@ async fn large_frames_arrive() {
     message.set_msg_type(raft::eraftpb::MessageType::MsgSnapshot);
     message.mut_snapshot().data = vec![7; 12 * 1024 * 1024].into();
     a.send(2, "small").await;
-    assert!(a.outbox.send(2, Frame::Raft(message.clone())));
+    assert!(a.outbox.send(MemberId(2), Frame::Raft(message.clone())));
     a.send(2, "after").await;
     b.receives(1, "small").await;
     assert!(
@@ -259,7 +259,7 @@ async fn large_frames_arrive() {
     b.receives(1, "after").await;
     message.mut_snapshot().data = vec![7; 17 * 1024 * 1024].into();
     assert!(
-        !a.outbox.send(2, Frame::Raft(message)),
+        !a.outbox.send(MemberId(2), Frame::Raft(message)),
         "the frame is too long"
     );
     a.send(2, "later").await;
@@ -292,7 +292,7 @@ async fn a_member_that_returns_at_another_address_is_found() {
     assert_eq!(gone, Some(2));
     a.knows(|known| known.hellos.is_empty() && known.unreachable_count == 1)
         .await;
-    assert!(!a.outbox.send(2, Frame::Remove("lost".into())));
+    assert!(!a.outbox.send(MemberId(2), Frame::Remove("lost".into())));
     assert!(a.counters.dropped.load(Ordering::Relaxed) > 0);
     let mut b = Node::start(2, "b", auth()).await;
     assert_ne!(b.address, old);
@@ -303,8 +303,9 @@ async fn a_member_that_returns_at_another_address_is_found() {
     drop(b);
     let mut c = Node::start(9, "b", auth()).await;
     a.find(&[c.address]);
-    a.knows(|known| known.hellos.keys().eq([&9])).await;
-    assert!(!a.outbox.send(2, Frame::Remove("lost".into())));
+    a.knows(|known| known.hellos.keys().eq([&MemberId(9)]))
+        .await;
+    assert!(!a.outbox.send(MemberId(2), Frame::Remove("lost".into())));
     a.send(9, "three").await;
     c.receives(1, "three").await;
 }
@@ -316,23 +317,23 @@ async fn changes_are_sent_on_open_connections() {
     let mut b = Node::with(hello(2, "b", None), "b", auth()).await;
     a.find(&[a.address, b.address]);
     b.find(&[a.address, b.address]);
-    a.knows(|known| known.hellos.contains_key(&2) && known.unreachable_count == 0)
+    a.knows(|known| known.hellos.contains_key(&MemberId(2)) && known.unreachable_count == 0)
         .await;
-    b.knows(|known| known.hellos.contains_key(&1) && known.unreachable_count == 0)
+    b.knows(|known| known.hellos.contains_key(&MemberId(1)) && known.unreachable_count == 0)
         .await;
     assert!(
-        !a.outbox.send(2, Frame::Remove("early".into())),
+        !a.outbox.send(MemberId(2), Frame::Remove("early".into())),
         "a member without a group sends no frames"
     );
     a.outbox.set_hello(hello(1, "a", Some(group(1))));
-    b.knows(|known| known.hellos[&1].group == Some(group(1)))
+    b.knows(|known| known.hellos[&MemberId(1)].group == Some(group(1)))
         .await;
     assert!(
-        !a.outbox.send(2, Frame::Remove("early".into())),
+        !a.outbox.send(MemberId(2), Frame::Remove("early".into())),
         "the receiver has no group yet"
     );
     b.outbox.set_hello(hello(2, "b", Some(group(1))));
-    a.knows(|known| known.hellos[&2].group == Some(group(1)))
+    a.knows(|known| known.hellos[&MemberId(2)].group == Some(group(1)))
         .await;
     a.send(2, "now").await;
     b.receives(1, "now").await;
@@ -353,11 +354,11 @@ async fn members_of_different_groups_know_each_other_but_do_not_talk() {
     let mut b = Node::with(hello(2, "b", Some(group(2))), "b", auth()).await;
     a.find(&[b.address]);
     b.find(&[a.address]);
-    a.knows(|known| known.hellos.contains_key(&2) && known.unreachable_count == 0)
+    a.knows(|known| known.hellos.contains_key(&MemberId(2)) && known.unreachable_count == 0)
         .await;
-    b.knows(|known| known.hellos.contains_key(&1) && known.unreachable_count == 0)
+    b.knows(|known| known.hellos.contains_key(&MemberId(1)) && known.unreachable_count == 0)
         .await;
-    assert!(!a.outbox.send(2, Frame::Remove("x".into())));
+    assert!(!a.outbox.send(MemberId(2), Frame::Remove("x".into())));
     assert_eq!(b.counters.refused(Refused::Foreign), 0, "nothing was sent");
 }
 

@@ -24,7 +24,7 @@ async fn holds(store: &Store, lease: &Value) -> bool {
         .await
         .unwrap();
     view.lease
-        .is_some_and(|it| Some(it.token) == lease["token"].as_u64())
+        .is_some_and(|it| Some(it.token.0) == lease["token"].as_u64())
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use leader_elector::backend::etcd::{Etcd, EtcdConfig};
 use leader_elector::backend::{Acquire, Backend, Consistency, Failure};
-use raft_leases::Boottime;
+use raft_leases::{Boottime, FencingToken};
 use serde_json::json;
 use tempfile::TempDir;
 use testing::{Child, child, free_address, free_port, http, wait};
@@ -33,7 +33,7 @@ impl Store {
             ca: None,
             identity: None,
             login: None,
-            token_floor: 0,
+            token_floor: FencingToken::UNSET,
         }
     }
 
@@ -254,10 +254,10 @@ async fn an_etcd_without_space_is_logged_once_and_fails_readiness_until_it_has_s
 fn tokens_begin_above_the_floor() {
     run::<Store>(async |place| {
         let mut config = Store::config(&place.server);
-        config.token_floor = 1 << 52;
+        config.token_floor = FencingToken(1 << 52);
         let sidecar = Store::sidecar(&config, "c");
         let grant = take(&sidecar, lease_request("e", "c", 1)).await.unwrap();
-        assert!(grant.lease.token > 1 << 52);
+        assert!(grant.lease.token > FencingToken(1 << 52));
         assert_eq!(
             sidecar.token_highest(&"e".into()).await,
             Ok(grant.lease.token)

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use leader_elector::backend::kubernetes::{Kubernetes, KubernetesConfig};
 use leader_elector::backend::{Acquire, Backend, Consistency, Failure};
-use raft_leases::Boottime;
+use raft_leases::{Boottime, FencingToken};
 use serde_json::json;
 use testing::{Child, Signal, child, free_address, wait};
 use tokio::time::{sleep, timeout};
@@ -36,7 +36,7 @@ impl Cluster {
             token_file: None,
             ca: None,
             late_account: None,
-            token_floor: 0,
+            token_floor: FencingToken::UNSET,
             ttl: Duration::from_secs(5),
         }
     }
@@ -161,7 +161,10 @@ fn a_lease_of_another_program_is_not_taken() {
         let Err(Failure::Held { leader, .. }) = take(&a, lease_request("e", "a", 1)).await else {
             panic!()
         };
-        assert_eq!((&*leader.holder, leader.token), ("client-go", 0));
+        assert_eq!(
+            (&*leader.holder, leader.token),
+            ("client-go", FencingToken::UNSET)
+        );
         wait_until("it counts as gone", async || {
             let view = a
                 .read(&"e".into(), Consistency::Linearizable)
@@ -176,7 +179,7 @@ fn a_lease_of_another_program_is_not_taken() {
             "only its own program clears this lease"
         );
         let grant = waits(&a, lease_request("e", "a", 1)).end().await.unwrap();
-        assert!(grant.lease.token > 0);
+        assert!(grant.lease.token > FencingToken::UNSET);
         let lease = place.server.lease("e").unwrap();
         assert_eq!(lease["metadata"]["labels"]["theirs"], "yes");
         assert_eq!(lease["spec"]["leaseTransitions"], 4);

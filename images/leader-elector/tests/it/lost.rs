@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use leader_elector::agent::Action;
 use leader_elector::backend::{Backend, Claim, Session};
+use raft_leases::FencingToken;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
@@ -125,7 +126,7 @@ async fn a_resignation_does_not_run_the_action_for_a_loss() {
     let claim = Claim {
         election: &"jobs".into(),
         session,
-        token,
+        token: FencingToken(token),
     };
     store.single.resign(claim, None).await.unwrap();
     assert_eq!(

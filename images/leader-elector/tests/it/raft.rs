@@ -16,6 +16,7 @@ use raft_leases::bootstrap::Hello;
 use raft_leases::replica::{Options, Replica};
 use raft_leases::store::MemoryStore;
 use raft_leases::wire::Frame;
+use raft_leases::{FencingToken, MemberId};
 
 use crate::conformance::{Deployment, conformance};
 use crate::support::wait_until;
@@ -32,19 +33,19 @@ struct Group {
 
 #[derive(Default)]
 struct Network {
-    mailboxes: Mutex<BTreeMap<u64, Mailbox>>,
-    hellos: Mutex<BTreeMap<u64, Hello>>,
+    mailboxes: Mutex<BTreeMap<MemberId, Mailbox>>,
+    hellos: Mutex<BTreeMap<MemberId, Hello>>,
     cut: AtomicBool,
 }
 
 /// Sends the frames of one member to the others.
 struct Link {
-    own: u64,
+    own: MemberId,
     network: Arc<Network>,
 }
 
 impl Peers for Link {
-    fn send(&self, to: u64, frame: Frame) -> bool {
+    fn send(&self, to: MemberId, frame: Frame) -> bool {
         if self.network.cut.load(Ordering::Relaxed) {
             return false;
         }
@@ -82,7 +83,7 @@ impl Deployment for Group {
     async fn start() -> Self {
         let network: Arc<Network> = Arc::default();
         let mut sidecars: Vec<Arc<dyn Backend>> = Vec::new();
-        let mut first = 0;
+        let mut first = MemberId::NONE;
         for number in 1..=3 {
             let name: Arc<str> = format!("member-{number}").into();
             let mut store = MemoryStore::default();
@@ -160,7 +161,7 @@ impl Deployment for Group {
     }
 }
 
-fn options(id: u64, name: Arc<str>) -> Options {
+fn options(id: MemberId, name: Arc<str>) -> Options {
     Options {
         id,
         name,
@@ -171,9 +172,9 @@ fn options(id: u64, name: Arc<str>) -> Options {
         max_voters: 5,
         min_voters: 3,
         dead_after: Duration::ZERO,
-        seed: id,
-        token_base: 1_700_000_000 << 20,
-        token_floor: 0,
+        seed: id.0,
+        token_base: FencingToken(1_700_000_000 << 20),
+        token_floor: FencingToken::UNSET,
         snapshot_every: 20,
     }
 }

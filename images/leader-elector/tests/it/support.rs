@@ -15,6 +15,7 @@ use leader_elector::api::{Api, ApiConfig, CONNECTIONS_MAX};
 use leader_elector::backend::single::Single;
 use leader_elector::backend::{Backend, Failure, Grant};
 use management::Listener;
+use raft_leases::FencingToken;
 use serde_json::Value;
 use tokio::task::JoinSet;
 
@@ -46,7 +47,7 @@ pub(crate) struct Store {
 
 impl Store {
     pub(crate) fn start() -> Self {
-        let single = Single::new("solo".into(), TOKEN_BASE);
+        let single = Single::new("solo".into(), FencingToken(TOKEN_BASE));
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&single).run());
         Self {

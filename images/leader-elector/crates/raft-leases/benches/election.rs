@@ -9,6 +9,7 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use raft_leases::codec::Writer;
 use raft_leases::election::{Acquire, Command, Session, Table};
 use raft_leases::wire::{Proposal, RequestNumber, decode_proposals, encode_proposals};
+use raft_leases::{FencingToken, MemberId};
 
 /// Number of renewals that share a log entry when 16 connections renew.
 const BATCH: u64 = 16;
@@ -41,10 +42,10 @@ fn renewals() -> Vec<Proposal> {
     let renew = |number| Command::Renew {
         election: name(number),
         session: Session(number),
-        token: 0,
+        token: FencingToken::UNSET,
     };
     let proposal = |number| Proposal {
-        origin: 7,
+        origin: MemberId(7),
         request: RequestNumber(number),
         command: renew(number),
     };

@@ -13,6 +13,8 @@
 //! member notices a broken connection within [`SILENCE_MAX`]. If two groups exist all the same and meet, the one with
 //! the lower tokens is fenced.
 
+use crate::MemberId;
+
 mod decision;
 mod encoding;
 mod fence;
@@ -54,7 +56,7 @@ pub struct GroupId(pub u128);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Founder {
     /// See [`Identity::id`].
-    pub id: u64,
+    pub id: MemberId,
     /// See [`Identity::name`].
     pub name: Arc<str>,
     /// Whether the member has no application and never holds a lease.
@@ -66,7 +68,7 @@ pub struct Founder {
 pub struct Identity {
     /// A random number that is not 0. An empty data directory gets a new one, so it does not depend on the
     /// name.
-    pub id: u64,
+    pub id: MemberId,
     /// The value of `--id`.
     pub name: Arc<str>,
     /// The group of this member, if it has joined one.
@@ -86,7 +88,7 @@ pub struct Group {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hello {
     /// See [`Identity::id`].
-    pub id: u64,
+    pub id: MemberId,
     /// See [`Identity::name`].
     pub name: Arc<str>,
     /// Whether the member has no application and never holds a lease.
@@ -126,7 +128,7 @@ pub struct PodState {
     pub has_quorum: bool,
     /// The ids and addresses of the connected members of its group. With these, new pods find each other before DNS
     /// lists them.
-    pub contacts: Vec<(u64, Arc<str>)>,
+    pub contacts: Vec<(MemberId, Arc<str>)>,
 }
 
 // === impl Hello ===

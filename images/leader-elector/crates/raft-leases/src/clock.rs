@@ -4,23 +4,32 @@
 //! clock can jump. Modules that decide get a [`Boottime`] as an argument and never read the clock.
 
 use std::ops::{Add, AddAssign, Sub};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
+
+use crate::FencingToken;
 
 /// Time since this machine was booted, from `CLOCK_BOOTTIME`. The value has no meaning on other
 /// machines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Boottime(pub Duration);
 
+/// A [`Boottime`] that threads share without a lock. It orders no other memory access.
+#[derive(Debug, Default)]
+pub struct AtomicBoottime(AtomicU64);
+
 /// The wall clock, in units of 2^-20 seconds. A store that remembers no tokens begins here, so new
 /// tokens are above those that it has forgotten. The value stays below 2^53.
 #[must_use]
-pub fn token_base() -> u64 {
+pub fn token_base() -> FencingToken {
     let since = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
-    (since.as_secs() << 20) + ((u64::from(since.subsec_nanos()) << 20) / 1_000_000_000)
+    FencingToken(
+        (since.as_secs() << 20) + ((u64::from(since.subsec_nanos()) << 20) / 1_000_000_000),
+    )
 }
 
 // === impl Boottime ===
@@ -69,5 +78,20 @@ impl Sub<Duration> for Boottime {
 
     fn sub(self, duration: Duration) -> Self {
         Self(self.0.saturating_sub(duration))
+    }
+}
+
+// === impl AtomicBoottime ===
+
+impl AtomicBoottime {
+    /// The time that was last stored, or else the time of the boot.
+    #[must_use]
+    pub fn load(&self) -> Boottime {
+        Boottime(Duration::from_nanos(self.0.load(Ordering::Relaxed)))
+    }
+
+    /// Replaces the time.
+    pub fn store(&self, time: Boottime) {
+        self.0.store(time.as_nanos(), Ordering::Relaxed);
     }
 }

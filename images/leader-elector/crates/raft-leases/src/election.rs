@@ -9,6 +9,8 @@
 //! The command that ends a lease also grants the next one, so a resignation takes a single log
 //! entry, and an expired candidate never gets a lease.
 
+use crate::FencingToken;
+
 #[cfg(any(test, feature = "simulation"))]
 mod bugs;
 mod encoding;
@@ -44,7 +46,7 @@ const CANDIDATE_BYTES: usize = 64;
 const ENDED_SESSIONS_MAX: usize = 4096;
 
 /// A token that no lease has.
-pub const TOKEN_NONE: u64 = u64::MAX;
+pub const TOKEN_NONE: FencingToken = FencingToken(u64::MAX);
 
 /// Identifies one candidacy, from `acquire` to the end of the lease. A random number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -58,7 +60,7 @@ pub struct Lease {
     /// The candidacy. Only the holder knows this number.
     pub session: Session,
     /// The fencing token. Each lease of a group has a higher token than all earlier ones.
-    pub token: u64,
+    pub token: FencingToken,
     /// How long the lease lasts after each renewal.
     pub ttl: Duration,
     /// JSON that the holder has attached to its lease.
@@ -71,7 +73,7 @@ pub enum Command {
     /// First command of a group. All tokens are above `token_base`.
     Init {
         /// The time at which the group was created, in seconds times 2^20, or the value of `--token-floor`.
-        token_base: u64,
+        token_base: FencingToken,
     },
     /// Acquires the lease, or joins the queue.
     Acquire(Acquire),
@@ -82,7 +84,7 @@ pub enum Command {
         /// The candidacy.
         session: Session,
         /// Token of the lease, or 0 for a place in the queue.
-        token: u64,
+        token: FencingToken,
     },
     /// Releases a lease, or leaves the queue.
     Resign {
@@ -91,7 +93,7 @@ pub enum Command {
         /// The candidacy.
         session: Session,
         /// Token of the lease. 0 stands for any token, and [`TOKEN_NONE`] only leaves the queue.
-        token: u64,
+        token: FencingToken,
         /// Name of the waiting candidate that gets the lease, instead of the first one in the queue.
         successor: Option<Arc<str>>,
     },
@@ -103,7 +105,7 @@ pub enum Command {
         /// The candidacy.
         session: Session,
         /// Token of the lease, or 0 for a place in the queue.
-        token: u64,
+        token: FencingToken,
         /// Number of renewals that the member has seen.
         sequence: u64,
     },
@@ -160,7 +162,7 @@ pub struct Change {
     /// Version of the election: the log index of the change.
     pub version: u64,
     /// The highest token of the election so far.
-    pub token: u64,
+    pub token: FencingToken,
     /// The new lease, or `None` if the election is free.
     pub lease: Option<Lease>,
 }
@@ -171,7 +173,7 @@ pub struct Election {
     /// Log index of the last change of the lease.
     pub version: u64,
     /// The highest token of the election so far, or 0 before the first lease.
-    pub token: u64,
+    pub token: FencingToken,
     /// The current lease.
     pub held: Option<Held>,
     /// The waiting candidates. The first one gets the lease next.
@@ -204,7 +206,7 @@ pub struct LiveSession {
     /// The id of the session.
     pub session: Session,
     /// Token of the lease, or 0 for a waiting candidate.
-    pub token: u64,
+    pub token: FencingToken,
     /// Number of renewals.
     pub sequence: u64,
     /// How long the session lasts without a renewal.
@@ -233,7 +235,7 @@ impl Election {
         });
         let queue = self.queue.iter().map(|waiting| LiveSession {
             session: waiting.acquire.session,
-            token: 0,
+            token: FencingToken::UNSET,
             sequence: waiting.sequence,
             ttl: waiting.acquire.ttl,
         });
@@ -244,7 +246,7 @@ impl Election {
 /// All elections of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
-    token_last: u64,
+    token_last: FencingToken,
     /// The highest version of all forgotten elections. An unknown election has this version, so that
     /// versions never decrease.
     version_forgotten: u64,
@@ -288,7 +290,7 @@ impl Table {
     /// The highest token so far. Before the first lease, this is the token base of the group, or 0
     /// before [`Command::Init`].
     #[must_use]
-    pub fn token_last(&self) -> u64 {
+    pub fn token_last(&self) -> FencingToken {
         self.token_last
     }
 
@@ -403,13 +405,13 @@ impl Table {
         Outcome::Queued(session)
     }
 
-    fn renew(&mut self, election: &str, session: Session, token: u64) -> Outcome {
+    fn renew(&mut self, election: &str, session: Session, token: FencingToken) -> Outcome {
         let Some(election) = self.elections.get_mut(election) else {
             return Outcome::Gone(None);
         };
         if let Some(held) = &mut election.held
             && held.lease.session == session
-            && (token == 0 || held.lease.token == token)
+            && (token == FencingToken::UNSET || held.lease.token == token)
         {
             held.sequence += 1;
             return Outcome::Holds(held.lease.clone());
@@ -426,7 +428,7 @@ impl Table {
         &mut self,
         index: u64,
         name: &Arc<str>,
-        (session, token): (Session, u64),
+        (session, token): (Session, FencingToken),
         successor: Option<&str>,
         changes: &mut Vec<Change>,
     ) -> Outcome {
@@ -440,7 +442,7 @@ impl Table {
         if let Some(held) = &election.held
             && is_holder(held)
         {
-            if token != 0 && token != held.lease.token {
+            if token != FencingToken::UNSET && token != held.lease.token {
                 return Outcome::Gone(Some(held.lease.clone()));
             }
             self.release(index, name, successor, changes);
@@ -471,7 +473,7 @@ impl Table {
         index: u64,
         name: &Arc<str>,
         session: Session,
-        token: u64,
+        token: FencingToken,
         sequence: u64,
         changes: &mut Vec<Change>,
     ) -> Outcome {
@@ -494,7 +496,7 @@ impl Table {
             .queue
             .iter()
             .position(|waiting| waiting.acquire.session == session && waiting.sequence == sequence);
-        if token == 0
+        if token == FencingToken::UNSET
             && let Some(position) = position
             && let Some(waiting) = election.queue.remove(position)
         {
@@ -547,10 +549,7 @@ impl Table {
         changes: &mut Vec<Change>,
     ) -> Lease {
         self.bytes += acquire.cost();
-        self.token_last = self
-            .token_last
-            .checked_add(1)
-            .expect("tokens stay below 2^53");
+        self.token_last = self.token_last.next();
         let lease = Lease {
             holder: acquire.holder,
             session: acquire.session,

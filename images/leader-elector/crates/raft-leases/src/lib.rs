@@ -28,5 +28,7 @@ pub mod fuzzing;
 pub mod simulation;
 
 mod clock;
+mod ids;
 
-pub use clock::{Boottime, token_base};
+pub use clock::{AtomicBoottime, Boottime, token_base};
+pub use ids::{FencingToken, MemberId};

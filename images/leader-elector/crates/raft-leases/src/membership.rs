@@ -32,12 +32,12 @@ use std::time::Duration;
 
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 
-use crate::Boottime;
 use crate::codec::{CodecError, Reader, Writer};
 use crate::election::NAME_BYTES_MAX;
 use crate::pods::{Pods, promotion_size};
 use crate::status::Member;
 use crate::wire::Join;
+use crate::{Boottime, MemberId};
 
 /// Maximum number of members, with and without a vote. A member without a vote costs the leader as
 /// much as a voter.
@@ -65,19 +65,19 @@ pub(crate) struct Progress {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct View {
     /// Id of the leader.
-    pub leader: u64,
+    pub leader: MemberId,
     /// Ids of the members that vote.
-    pub voters: BTreeSet<u64>,
+    pub voters: BTreeSet<MemberId>,
     /// Ids of the members that do not vote.
-    pub learners: BTreeSet<u64>,
+    pub learners: BTreeSet<MemberId>,
     /// All members by id.
-    pub members: BTreeMap<u64, Member>,
+    pub members: BTreeMap<MemberId, Member>,
     /// Requests to join or to get a vote, with the time of the last repetition.
     pub joins: Vec<(Join, Boottime)>,
     /// Names of the members that an operator wants to remove.
     pub removals: BTreeSet<Arc<str>>,
     /// State of the other members. The leader itself is always alive and up to date.
-    pub progress: BTreeMap<u64, Progress>,
+    pub progress: BTreeMap<MemberId, Progress>,
     /// Maximum number of voters.
     pub max_voters: usize,
     /// Number of voters that remain when silent members are removed.
@@ -117,11 +117,11 @@ pub(crate) fn next_step(view: &View, now: Boottime) -> Option<Step> {
 
 /// Writes the members that a change adds, for the context of its log entry.
 #[must_use]
-pub(crate) fn encode_context(members: &[(u64, Member)]) -> Vec<u8> {
+pub(crate) fn encode_context(members: &[(MemberId, Member)]) -> Vec<u8> {
     let mut writer = Writer::default();
     writer.number(members.len() as u64);
     for (id, member) in members {
-        writer.number(*id).text(&member.name).flag(member.witness);
+        writer.number(id.0).text(&member.name).flag(member.witness);
     }
     writer.bytes
 }
@@ -130,14 +130,14 @@ pub(crate) fn encode_context(members: &[(u64, Member)]) -> Vec<u8> {
 ///
 /// # Errors
 /// The bytes are not such a list.
-pub(crate) fn decode_context(bytes: &[u8]) -> Result<Vec<(u64, Member)>, CodecError> {
+pub(crate) fn decode_context(bytes: &[u8]) -> Result<Vec<(MemberId, Member)>, CodecError> {
     if bytes.is_empty() {
         return Ok(Vec::new());
     }
     let mut reader = Reader::new(bytes);
     let mut members = Vec::new();
     for _ in 0..reader.count(MEMBERS_MAX)? {
-        let id = reader.number()?;
+        let id = MemberId(reader.number()?);
         let name = reader.text(NAME_BYTES_MAX)?;
         members.push((
             id,
@@ -179,7 +179,7 @@ impl Progress {
 impl View {
     /// Rule 1: removes a member that an operator has removed.
     fn requested_removal(&self, now: Boottime) -> Option<Step> {
-        let must_leave = |id: &u64| {
+        let must_leave = |id: &MemberId| {
             let member = self.members.get(id);
             member.is_some_and(|member| self.removals.contains(&member.name))
         };
@@ -214,7 +214,7 @@ impl View {
     }
 
     /// Replaces the old id of a member that has lost its disk by its new one.
-    fn succession(&self, id: u64, old_id: u64, now: Boottime) -> Option<ConfChangeV2> {
+    fn succession(&self, id: MemberId, old_id: MemberId, now: Boottime) -> Option<ConfChangeV2> {
         if !self.is_live(id, now) {
             return None;
         }
@@ -235,7 +235,7 @@ impl View {
         if self.dead_after.is_zero() {
             return None;
         }
-        let is_dead = |id: &u64| {
+        let is_dead = |id: &MemberId| {
             let progress = self.progress.get(id);
             *id != self.leader
                 && progress.is_some_and(|it| now.since(it.last_contact) >= self.dead_after)
@@ -293,7 +293,7 @@ impl View {
             .filter(|join| !self.removals.contains(&join.name))
     }
 
-    fn is_live(&self, id: u64, now: Boottime) -> bool {
+    fn is_live(&self, id: MemberId, now: Boottime) -> bool {
         if id == self.leader {
             return true;
         }
@@ -302,17 +302,17 @@ impl View {
     }
 
     /// Whether a change can rely on this member. A pod that has just ended still counts as alive, but is not connected.
-    fn is_reachable(&self, id: u64, now: Boottime) -> bool {
+    fn is_reachable(&self, id: MemberId, now: Boottime) -> bool {
         let pods = self.pods.as_ref();
         self.is_live(id, now) && pods.is_none_or(|pods| pods.is_connected(id))
     }
 
-    fn caught_up_since(&self, id: u64) -> Option<Boottime> {
+    fn caught_up_since(&self, id: MemberId) -> Option<Boottime> {
         self.progress.get(&id)?.caught_up_since
     }
 
     /// Members that may get a vote, the best one first.
-    fn promotion_candidates(&self, now: Boottime) -> Vec<u64> {
+    fn promotion_candidates(&self, now: Boottime) -> Vec<MemberId> {
         match self.pods {
             Some(_) => self.caught_up_learners(now, STABLE_AFTER_IN_PODS),
             None => self.caught_up_learners(now, STABLE_AFTER),
@@ -320,7 +320,7 @@ impl View {
     }
 
     /// Members without a vote that have kept up with the log for this time and are not stopping, the best one first.
-    fn caught_up_learners(&self, now: Boottime, time: Duration) -> Vec<u64> {
+    fn caught_up_learners(&self, now: Boottime, time: Duration) -> Vec<MemberId> {
         let mut candidates: Vec<_> = self
             .learners
             .iter()
@@ -329,13 +329,13 @@ impl View {
             .filter_map(|id| Some((*id, self.caught_up_since(*id)?)))
             .filter(|(_, since)| now.since(*since) >= time)
             .collect();
-        let is_witness = |id: &u64| self.members.get(id).is_some_and(|member| member.witness);
+        let is_witness = |id: &MemberId| self.members.get(id).is_some_and(|member| member.witness);
         candidates.sort_by_key(|(id, since)| (!is_witness(id), *since, *id));
         candidates.into_iter().map(|(id, _)| id).collect()
     }
 
     /// Whether a voter has the same name. Then this member waits to replace that voter.
-    fn shares_name_with_voter(&self, id: u64) -> bool {
+    fn shares_name_with_voter(&self, id: MemberId) -> bool {
         let Some(member) = self.members.get(&id) else {
             return false;
         };
@@ -346,7 +346,7 @@ impl View {
     }
 
     /// Another member of this name that was silent for a while.
-    fn silent_namesake(&self, id: u64, name: &str, now: Boottime) -> Option<u64> {
+    fn silent_namesake(&self, id: MemberId, name: &str, now: Boottime) -> Option<MemberId> {
         let namesake = self.members.iter().find(|(other_id, member)| {
             **other_id != id && &*member.name == name && !self.is_live(**other_id, now)
         });
@@ -355,7 +355,7 @@ impl View {
 
     /// Whether the remaining voters that are alive would be a majority of the new voters. Added voters
     /// count only for the total number.
-    fn keeps_quorum(&self, removed: &[u64], added: usize, now: Boottime) -> bool {
+    fn keeps_quorum(&self, removed: &[MemberId], added: usize, now: Boottime) -> bool {
         let remaining_voters = || self.voters.iter().filter(|id| !removed.contains(id));
         let voter_count = remaining_voters().count() + added;
         let live_count = remaining_voters()
@@ -365,9 +365,9 @@ impl View {
     }
 }
 
-fn single(id: u64, kind: ConfChangeType) -> ConfChangeSingle {
+fn single(id: MemberId, kind: ConfChangeType) -> ConfChangeSingle {
     let mut single = ConfChangeSingle {
-        node_id: id,
+        node_id: id.0,
         ..ConfChangeSingle::default()
     };
     single.set_change_type(kind);
@@ -375,7 +375,7 @@ fn single(id: u64, kind: ConfChangeType) -> ConfChangeSingle {
 }
 
 /// Adds a member without a vote, after removing the one that it replaces.
-fn add_learner(join: &Join, replaced_id: Option<u64>) -> ConfChangeV2 {
+fn add_learner(join: &Join, replaced_id: Option<MemberId>) -> ConfChangeV2 {
     let mut changes = Vec::from_iter(replaced_id.map(remove));
     changes.push(single(join.id, ConfChangeType::AddLearnerNode));
     let newcomer = Member {
@@ -385,16 +385,16 @@ fn add_learner(join: &Join, replaced_id: Option<u64>) -> ConfChangeV2 {
     change(&changes, &[(join.id, newcomer)])
 }
 
-fn promote(id: u64) -> ConfChangeSingle {
+fn promote(id: MemberId) -> ConfChangeSingle {
     single(id, ConfChangeType::AddNode)
 }
 
-fn remove(id: u64) -> ConfChangeSingle {
+fn remove(id: MemberId) -> ConfChangeSingle {
     single(id, ConfChangeType::RemoveNode)
 }
 
 /// Builds a change. If the change needs a joint configuration, the Raft library ends that one by itself.
-fn change(changes: &[ConfChangeSingle], members: &[(u64, Member)]) -> ConfChangeV2 {
+fn change(changes: &[ConfChangeSingle], members: &[(MemberId, Member)]) -> ConfChangeV2 {
     let mut change = ConfChangeV2::default();
     change.set_changes(changes.to_vec().into());
     if !members.is_empty() {

@@ -6,17 +6,18 @@
 
 use std::collections::BTreeSet;
 
+use crate::MemberId;
 use crate::status::Status;
 
 /// The state of the pods, by the ids of their members. The member that sees them is included.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pods {
     /// Connected members that have not announced a stop. They may still wait to be admitted.
-    pub running: BTreeSet<u64>,
+    pub running: BTreeSet<MemberId>,
     /// Connected members that have announced their stop.
-    pub stopping: BTreeSet<u64>,
+    pub stopping: BTreeSet<MemberId>,
     /// Members that are not connected, and whose address has left DNS or belongs to another member.
-    pub unlisted: BTreeSet<u64>,
+    pub unlisted: BTreeSet<MemberId>,
 }
 
 /// Why a member without a vote is about to get one.
@@ -31,7 +32,7 @@ pub enum AwaitedVote {
 impl Pods {
     /// Whether a member is running or stopping.
     #[must_use]
-    pub fn is_connected(&self, id: u64) -> bool {
+    pub fn is_connected(&self, id: MemberId) -> bool {
         self.running.contains(&id) || self.stopping.contains(&id)
     }
 
@@ -45,7 +46,7 @@ impl Pods {
     /// Whether the member `own` should delay its exit, because the group can take over its vote, or would lose its
     /// majority and may get new pods soon.
     #[must_use]
-    pub fn needs_vote_of(&self, own: u64, status: &Status, min_voters: usize) -> bool {
+    pub fn needs_vote_of(&self, own: MemberId, status: &Status, min_voters: usize) -> bool {
         let voters = &status.voters;
         if !voters.contains(&own) || !self.has_majority(status) {
             return false;
@@ -64,7 +65,7 @@ impl Pods {
     #[must_use]
     pub fn awaited_vote(
         &self,
-        own: u64,
+        own: MemberId,
         status: &Status,
         max_voters: usize,
     ) -> Option<AwaitedVote> {
@@ -94,15 +95,15 @@ mod tests {
 
     fn pods(running: &[u64], stopping: &[u64]) -> Pods {
         Pods {
-            running: running.iter().copied().collect(),
-            stopping: stopping.iter().copied().collect(),
+            running: running.iter().copied().map(MemberId).collect(),
+            stopping: stopping.iter().copied().map(MemberId).collect(),
             unlisted: BTreeSet::new(),
         }
     }
 
     fn voters(count: u64) -> Status {
         Status {
-            voters: (1..=count).collect(),
+            voters: (1..=count).map(MemberId).collect(),
             ..Status::default()
         }
     }
@@ -118,9 +119,13 @@ mod tests {
             ("the majority is lost", 3, pods(&[9], &[1]), false),
         ];
         for (case, count, pods, stays) in cases {
-            assert_eq!(pods.needs_vote_of(1, &voters(count), 3), stays, "{case}");
+            assert_eq!(
+                pods.needs_vote_of(MemberId(1), &voters(count), 3),
+                stays,
+                "{case}"
+            );
         }
-        assert!(!pods(&[1, 2, 3, 4], &[9]).needs_vote_of(9, &voters(4), 3));
+        assert!(!pods(&[1, 2, 3, 4], &[9]).needs_vote_of(MemberId(9), &voters(4), 3));
     }
 
     #[test]
@@ -136,7 +141,7 @@ mod tests {
         ];
         for (count, pods, expected) in cases {
             assert_eq!(
-                pods.awaited_vote(9, &voters(count), 5),
+                pods.awaited_vote(MemberId(9), &voters(count), 5),
                 expected,
                 "{pods:?}"
             );

@@ -37,13 +37,13 @@ use std::time::Duration;
 use raft::eraftpb::{ConfState, MessageType, Snapshot};
 use raft::{RawNode, SnapshotStatus, StateRole};
 
-use crate::Boottime;
 use crate::bootstrap::Group;
 use crate::election::{Command, Lease, Table};
 use crate::pods::Pods;
 pub use crate::status::{Member, Status};
 use crate::store::{SavedState, Write};
 use crate::wire::{Frame, Proposal, RequestNumber};
+use crate::{Boottime, MemberId};
 use bootstrap::first_write;
 #[cfg(any(test, feature = "simulation"))]
 pub use bugs::InjectedBugs;
@@ -101,7 +101,7 @@ pub struct Replica {
     /// When a member last announced its stop.
     last_stop: Boottime,
     /// When a snapshot was last sent to each member.
-    snapshots_sent: BTreeMap<u64, Boottime>,
+    snapshots_sent: BTreeMap<MemberId, Boottime>,
     /// Results that the next [`Ready`] returns first.
     results: StepResults,
     applied_index: u64,
@@ -120,7 +120,7 @@ struct Role {
     term: u64,
     state: StateRole,
     /// Id of the Raft leader, or 0 if it is unknown.
-    leader: u64,
+    leader: MemberId,
 }
 
 /// The step that [`Replica::after_write`] completes.
@@ -187,7 +187,7 @@ impl Replica {
             role: Role {
                 term: 0,
                 state: StateRole::Follower,
-                leader: 0,
+                leader: MemberId::NONE,
             },
             last_tick: now,
             idle_ticks: 0,
@@ -234,13 +234,13 @@ impl Replica {
                 .filter(|id| !conf.voters.contains(id)),
         );
         Status {
-            leader: raft.leader_id,
+            leader: MemberId(raft.leader_id),
             leads: raft.state == StateRole::Leader,
             term: raft.term,
             applied: self.applied_index,
             log_entries: self.node.store().len(),
-            voters,
-            learners: conf.learners.clone(),
+            voters: voters.into_iter().map(MemberId).collect(),
+            learners: conf.learners.iter().copied().map(MemberId).collect(),
             members: self.state.members.clone(),
         }
     }
@@ -256,8 +256,8 @@ impl Replica {
 
     /// The id of the Raft leader, or 0 if it is unknown.
     #[must_use]
-    pub fn leader(&self) -> u64 {
-        self.node.raft.leader_id
+    pub fn leader(&self) -> MemberId {
+        MemberId(self.node.raft.leader_id)
     }
 
     /// Whether entries are missing that this member has confirmed to the leader. In this case its disk
@@ -276,10 +276,10 @@ impl Replica {
     }
 
     /// Handles a frame from another member.
-    pub fn receive(&mut self, now: Boottime, from: u64, frame: Frame) {
+    pub fn receive(&mut self, now: Boottime, from: MemberId, frame: Frame) {
         self.wake(now);
         self.membership_manager.note_contact(now, from);
-        if from == self.node.raft.leader_id && is_for_members(&frame) {
+        if from == self.leader() && is_for_members(&frame) {
             self.last_contact = now;
         }
         match frame {
@@ -295,7 +295,7 @@ impl Replica {
                 }
             }
             Frame::Join(join) if self.leads() => {
-                if join.id != 0 {
+                if join.id != MemberId::NONE {
                     self.membership_manager.join(now, join);
                 }
             }
@@ -305,8 +305,8 @@ impl Replica {
             // A request to join is passed on only if it comes from the new member itself. Otherwise members that
             // take each other for the leader would pass it on without end.
             Frame::Join(join) => {
-                let leader = self.node.raft.leader_id;
-                if leader != 0 && from == join.id {
+                let leader = self.leader();
+                if leader != MemberId::NONE && from == join.id {
                     self.results.frames.push((leader, Frame::Join(join)));
                 }
             }
@@ -315,10 +315,10 @@ impl Replica {
     }
 
     /// Passes a message to the Raft library, if the library can handle it.
-    fn step(&mut self, from: u64, message: raft::eraftpb::Message) {
+    fn step(&mut self, from: MemberId, message: raft::eraftpb::Message) {
         let kind = message.get_msg_type();
-        let is_authentic = message.from == from
-            && message.to == self.options.id
+        let is_authentic = message.from == from.0
+            && message.to == self.options.id.0
             && !raft::raw_node::is_local_msg(kind);
         // The library panics if it gets an invalid message.
         let is_valid = match kind {
@@ -457,7 +457,7 @@ impl Replica {
             .find_expired(&self.state.table, now, on_expiry, repeat_after)
             .into_iter()
             .map(|command| Proposal {
-                origin: 0,
+                origin: MemberId::NONE,
                 request: RequestNumber(0),
                 command,
             });
@@ -467,15 +467,15 @@ impl Replica {
     /// Sends a lost snapshot again, because its receiver would wait for it forever.
     fn retry_snapshots(&mut self, now: Boottime) {
         let repeat_after = self.election_timeout() * 4;
-        let is_late = |_: &u64, sent_at: &mut Boottime| now.since(*sent_at) >= repeat_after;
+        let is_late = |_: &MemberId, sent_at: &mut Boottime| now.since(*sent_at) >= repeat_after;
         for (id, _) in self.snapshots_sent.extract_if(.., is_late) {
-            self.node.report_snapshot(id, SnapshotStatus::Failure);
+            self.node.report_snapshot(id.0, SnapshotStatus::Failure);
         }
     }
 
     /// Tells the Raft library that a frame to another member could not be sent.
-    pub fn unreachable(&mut self, id: u64) {
-        self.node.report_unreachable(id);
+    pub fn unreachable(&mut self, id: MemberId) {
+        self.node.report_unreachable(id.0);
     }
 
     /// Removes a member permanently. Returns false if this member does not lead, or if the others would not be a
@@ -494,12 +494,16 @@ impl Replica {
         if !self.leads() {
             return;
         }
-        let own_id = self.options.id;
+        let own_id = self.options.id.0;
         let active_voters = self.node.raft.prs().iter().filter(|(id, progress)| {
             **id != own_id && progress.recent_active && self.conf_state.voters.contains(id)
         });
         let successor = active_voters
-            .filter(|(id, _)| self.pods.as_ref().is_none_or(|it| it.running.contains(id)))
+            .filter(|(id, _)| {
+                self.pods
+                    .as_ref()
+                    .is_none_or(|it| it.running.contains(&MemberId(**id)))
+            })
             .max_by_key(|(id, progress)| (progress.matched, **id))
             .map(|(&id, _)| id);
         if let Some(successor) = successor {
@@ -521,7 +525,7 @@ impl Replica {
         let role = Role {
             term: raft.term,
             state: raft.state,
-            leader: raft.leader_id,
+            leader: MemberId(raft.leader_id),
         };
         if role != self.role {
             if role.leader != self.role.leader || role.term != self.role.term {
@@ -533,7 +537,7 @@ impl Replica {
                 // A removal that an operator has requested continues after an election.
                 let frames = self
                     .membership_manager
-                    .clear(role.leader != 0)
+                    .clear(role.leader != MemberId::NONE)
                     .into_iter()
                     .map(|name| (role.leader, Frame::Remove(name)));
                 self.results.frames.extend(frames);

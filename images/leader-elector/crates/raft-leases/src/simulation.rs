@@ -42,9 +42,10 @@ use crate::bootstrap::{Founder, Group, GroupId};
 use crate::election::{Outcome, Session};
 use crate::replica::{InjectedBugs, Options};
 use crate::wire::Frame;
+use crate::{FencingToken, MemberId};
 use anyhow::anyhow;
 use client::Client;
-use clock::{Clock, MS, SECOND};
+use clock::{Clock, MS, SECOND, SimTime};
 use history::{History, Read};
 use invariants::InvariantChecker;
 use network::Network;
@@ -58,7 +59,7 @@ pub use transfer::Transfers;
 /// Length of a tick of the replicas.
 const TICK: Duration = Duration::from_millis(100);
 /// Shortest and longest time during which faults happen.
-const FAULTS_DURATION: (u64, u64) = (15 * SECOND, 45 * SECOND);
+const FAULTS_DURATION: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(45));
 /// After the last fault, every election must have a leader, and all members must agree, within this
 /// time.
 pub const RECOVERY_TIME_MAX: Duration = Duration::from_secs(20);
@@ -107,12 +108,12 @@ pub struct Summary {
     pub wiped: u64,
     /// Number of pods that were stopped or killed.
     pub stopped_pods: u64,
-    /// Simulated time in milliseconds.
-    pub millis: u64,
+    /// Length of the run in simulated time.
+    pub duration: Duration,
     /// The lowest token.
-    pub token_first: u64,
+    pub token_first: FencingToken,
     /// The highest token.
-    pub token_last: u64,
+    pub token_last: FencingToken,
 }
 
 /// A promise that was broken.
@@ -129,9 +130,9 @@ pub struct Violation {
 enum Event {
     Frame {
         from: usize,
-        from_id: u64,
+        from_id: MemberId,
         to: usize,
-        id: u64,
+        id: MemberId,
         frame: Frame,
     },
     Tick {
@@ -180,14 +181,14 @@ struct World {
     rng: Rng,
     trace: Trace,
     summary: Summary,
-    /// True time in nanoseconds.
-    now: u64,
-    events: BTreeMap<(u64, u64), Event>,
+    /// True time.
+    now: SimTime,
+    events: BTreeMap<(SimTime, u64), Event>,
     sequence: u64,
     group: Group,
     nodes: Vec<Node>,
     /// Index of the node with each id.
-    places: BTreeMap<u64, usize>,
+    places: BTreeMap<MemberId, usize>,
     network: Network,
     controller: Controller,
     elections: Vec<Arc<str>>,
@@ -203,7 +204,7 @@ struct World {
     /// Whether all faults were repaired, and no further ones happen.
     have_faults_ended: bool,
     /// When the faults ended.
-    faults_end: u64,
+    faults_end: SimTime,
     done: bool,
 }
 
@@ -217,7 +218,7 @@ pub fn run(seed: u64, setup: Setup) -> Result<Summary, Box<Violation>> {
     match result.unwrap_or_else(|_| Err(anyhow!("a panic"))) {
         Ok(()) => Ok(Summary {
             trace: world.trace.hash(),
-            millis: world.now / MS,
+            duration: world.now - SimTime::START,
             token_first: world.invariants.tokens().0,
             token_last: world.invariants.tokens().1,
             ..world.summary
@@ -259,7 +260,7 @@ impl World {
             rng,
             trace: Trace::new(setup.whole_trace),
             summary: Summary::default(),
-            now: 0,
+            now: SimTime::START,
             events: BTreeMap::new(),
             sequence: 0,
             group: Group {
@@ -280,7 +281,7 @@ impl World {
             violation: None,
             removals: seed.is_multiple_of(2),
             have_faults_ended: false,
-            faults_end: 0,
+            faults_end: SimTime::START,
             done: false,
         };
         for node in 0..setup.nodes {
@@ -303,7 +304,7 @@ impl World {
 
     fn make_node(&mut self) {
         let place = self.nodes.len();
-        let id = self.rng.number() | 1;
+        let id = MemberId(self.rng.number() | 1);
         let clock = Clock::any(&mut self.rng);
         self.nodes.push(Node::new(
             id,
@@ -318,7 +319,7 @@ impl World {
         let client = self.clients.len();
         let election = self.rng.index(self.elections.len());
         self.clients.push(Client::new(node, election, client));
-        let wait = self.rng.between(0, 3 * SECOND);
+        let wait = self.rng.duration(Duration::ZERO, 3 * SECOND);
         self.schedule(
             wait,
             Event::Act {
@@ -340,8 +341,10 @@ impl World {
             min_voters: 3,
             dead_after: Duration::from_secs(if self.setup.churn { 12 } else { 0 }),
             seed: self.rng.number(),
-            token_base: (self.setup.wall_seconds + self.now / SECOND) << 20,
-            token_floor: 0,
+            token_base: FencingToken(
+                (self.setup.wall_seconds + (self.now - SimTime::START).as_secs()) << 20,
+            ),
+            token_floor: FencingToken::UNSET,
             snapshot_every: 10 + self.rng.below(100),
         }
     }
@@ -350,7 +353,7 @@ impl World {
 // === impl World: time ===
 
 impl World {
-    fn schedule(&mut self, after: u64, event: Event) {
+    fn schedule(&mut self, after: Duration, event: Event) {
         self.sequence += 1;
         self.events.insert((self.now + after, self.sequence), event);
     }
@@ -362,10 +365,10 @@ impl World {
 
     fn run(&mut self) -> anyhow::Result<()> {
         for node in 0..self.nodes.len() {
-            let delay = self.rng.between(0, 2 * SECOND);
+            let delay = self.rng.duration(Duration::ZERO, 2 * SECOND);
             self.schedule(delay, Event::Start { node });
         }
-        let faults_duration = self.rng.between(FAULTS_DURATION.0, FAULTS_DURATION.1);
+        let faults_duration = self.rng.duration(FAULTS_DURATION.0, FAULTS_DURATION.1);
         if self.setup.pods != PodChanges::Graceful {
             self.schedule(3 * SECOND, Event::Fault);
         }
@@ -460,7 +463,7 @@ impl World {
         }
     }
 
-    fn deliver(&mut self, from: usize, from_id: u64, to: usize, id: u64, frame: Frame) {
+    fn deliver(&mut self, from: usize, from_id: MemberId, to: usize, id: MemberId, frame: Frame) {
         if self.nodes[to].id != id || self.network.cut.contains(&(from, to)) {
             return;
         }
@@ -505,7 +508,7 @@ impl World {
             done: None,
         });
         self.input(node, Input::Read(number));
-        let pause = self.rng.between(10 * MS, 200 * MS);
+        let pause = self.rng.duration(10 * MS, 200 * MS);
         self.schedule(pause, Event::Read);
     }
 }

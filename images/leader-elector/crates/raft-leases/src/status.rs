@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::MemberId;
+
 /// A member of the group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
@@ -16,7 +18,7 @@ pub struct Member {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     /// Id of the Raft leader, or 0 if it is unknown.
-    pub leader: u64,
+    pub leader: MemberId,
     /// Whether this member leads the group and has recently heard from a majority.
     pub leads: bool,
     /// Raft's term, which grows with every election of the group's leader.
@@ -26,9 +28,9 @@ pub struct Status {
     /// Number of log entries in memory and on disk.
     pub log_entries: u64,
     /// Ids of the members that vote.
-    pub voters: Vec<u64>,
+    pub voters: Vec<MemberId>,
     /// Ids of the members that do not vote.
-    pub learners: Vec<u64>,
+    pub learners: Vec<MemberId>,
     /// All members, by id.
-    pub members: BTreeMap<u64, Member>,
+    pub members: BTreeMap<MemberId, Member>,
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use raft::eraftpb::{Message, MessageType};
 
+use crate::MemberId;
 use crate::codec::{CodecError, Reader, Writer};
 use crate::election::{Command, NAME_BYTES_MAX};
 pub use raft_types::{
@@ -66,7 +67,7 @@ pub struct RequestNumber(pub u64);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
     /// Id of the member that has sent the command.
-    pub origin: u64,
+    pub origin: MemberId,
     /// Number of the request. The member never uses a number twice, not even after a restart.
     pub request: RequestNumber,
     /// The command.
@@ -77,7 +78,7 @@ pub struct Proposal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
     /// Id of the member, a random number of its data directory.
-    pub id: u64,
+    pub id: MemberId,
     /// Name of the member. If the group has a member of this name with another id, that member has lost
     /// its disk and is replaced.
     pub name: Arc<str>,
@@ -112,7 +113,7 @@ pub fn encode(frame: &Frame, writer: &mut Writer) {
         Frame::Join(join) => {
             writer
                 .number(2)
-                .number(join.id)
+                .number(join.id.0)
                 .text(&join.name)
                 .flag(join.witness);
         }
@@ -132,7 +133,7 @@ pub fn decode(bytes: &[u8]) -> Result<Frame, CodecError> {
         0 => Frame::Raft(raft_types::decode_message(&mut reader)?),
         1 => Frame::Propose(read_proposals(&mut reader)?),
         2 => Frame::Join(Join {
-            id: reader.number()?,
+            id: MemberId(reader.number()?),
             name: reader.text(NAME_BYTES_MAX)?,
             witness: reader.flag()?,
         }),
@@ -149,7 +150,7 @@ pub fn encode_proposals(proposals: &[Proposal], writer: &mut Writer) {
         .number(PROPOSALS_VERSION)
         .number(proposals.len() as u64);
     for proposal in proposals {
-        writer.number(proposal.origin).number(proposal.request.0);
+        writer.number(proposal.origin.0).number(proposal.request.0);
         proposal.command.write(writer);
     }
 }
@@ -171,7 +172,7 @@ fn read_proposals(reader: &mut Reader<'_>) -> Result<Vec<Proposal>, CodecError> 
     let mut proposals = Vec::with_capacity(count);
     for _ in 0..count {
         proposals.push(Proposal {
-            origin: reader.number()?,
+            origin: MemberId(reader.number()?),
             request: RequestNumber(reader.number()?),
             command: Command::read(reader)?,
         });

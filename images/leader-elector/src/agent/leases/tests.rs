@@ -18,7 +18,7 @@ fn grant(session: u64, token: u64, since: u64) -> Grant {
     let lease = Lease {
         holder: "a".into(),
         session,
-        token,
+        token: FencingToken(token),
         ttl: TTL,
         metadata: None,
     };
@@ -69,29 +69,38 @@ fn responses_out_of_order_do_not_shorten_the_deadline() {
         leases.confirm(at(3500), &election(), grant(9, 6, 3400)),
         Confirmation::default()
     );
-    assert_eq!(leases.held_lease(at(3500), "e").unwrap().lease.token, 7);
+    assert_eq!(
+        leases.held_lease(at(3500), "e").unwrap().lease.token,
+        FencingToken(7)
+    );
 }
 
 #[test]
 fn a_renewal_confirmed_after_a_resignation_does_not_restore_the_lease() {
     let mut leases = Leases::default();
     leases.confirm(at(0), &election(), grant(1, 7, 0));
-    assert!(leases.resign("e", Session(1), 7).is_some());
+    assert!(leases.resign("e", Session(1), FencingToken(7)).is_some());
     assert_eq!(
         leases.confirm(at(100), &election(), grant(1, 7, 50)),
         Confirmation::default()
     );
     assert_eq!(leases.held_lease(at(100), "e"), None);
-    assert!(leases.has_resigned(Session(1), 7));
+    assert!(leases.has_resigned(Session(1), FencingToken(7)));
 }
 
 #[test]
 fn resigning_another_candidacy_keeps_the_lease() {
     let mut leases = Leases::default();
     leases.confirm(at(0), &election(), grant(2, 8, 0));
-    assert_eq!(leases.resign("e", Session(1), 7), None);
-    assert_eq!(leases.end_lease(at(0), "e", Session(1), 8), None);
-    assert_eq!(leases.end_lease(at(0), "e", Session(2), 7), None);
+    assert_eq!(leases.resign("e", Session(1), FencingToken(7)), None);
+    assert_eq!(
+        leases.end_lease(at(0), "e", Session(1), FencingToken(8)),
+        None
+    );
+    assert_eq!(
+        leases.end_lease(at(0), "e", Session(2), FencingToken(7)),
+        None
+    );
     assert!(leases.held_lease(at(0), "e").is_some());
 }
 
@@ -102,7 +111,7 @@ fn a_later_lease_of_the_same_election_displaces_the_earlier_one() {
     let confirmation = leases.confirm(at(100), &election(), grant(2, 8, 50));
     assert!(confirmation.is_new);
     let loss = confirmation.earlier_lease.unwrap();
-    assert!(loss.is_over && loss.held_lease.lease.token == 7);
+    assert!(loss.is_over && loss.held_lease.lease.token == FencingToken(7));
     assert_eq!(leases.len(), 1);
 }
 
@@ -128,14 +137,14 @@ fn the_end_of_a_lease_is_announced_at_the_margin_and_reported_once() {
     assert!(matches!(&final_losses[..], [Loss { is_over: true, .. }]));
     assert!(leases.expire(at(9000), margin).is_empty());
     assert_eq!(leases.next_deadline(margin), None);
-    assert!(leases.is_over(Session(1), 7));
+    assert!(leases.is_over(Session(1), FencingToken(7)));
     // The backend had not ended the lease, and a renewal was successful after all.
     assert!(
         leases
             .confirm(at(9500), &election(), grant(1, 7, 9400))
             .is_new
     );
-    assert!(!leases.is_over(Session(1), 7));
+    assert!(!leases.is_over(Session(1), FencingToken(7)));
 }
 
 #[test]
@@ -169,7 +178,7 @@ fn view(version: u64, session_and_token: Option<(u64, u64)>) -> View {
 
 #[test]
 fn a_view_ends_a_lease_only_if_it_is_newer_than_the_grant() {
-    let ours = (Session(1), 7);
+    let ours = (Session(1), FencingToken(7));
     let leases_with_ours = || {
         let mut leases = Leases::default();
         leases.confirm(at(0), &election(), grant(1, 7, 0));
@@ -201,7 +210,7 @@ fn a_view_ends_a_lease_only_if_it_is_newer_than_the_grant() {
     assert!(leases.held_lease(at(1), "e").is_some());
     let over = leases.compare(at(1), "e", ours, &view(6, None));
     assert!(matches!(over, LeaseCheck::Over(Loss { is_over: true, .. })));
-    assert!(leases.is_empty() && leases.is_over(Session(1), 7));
+    assert!(leases.is_empty() && leases.is_over(Session(1), FencingToken(7)));
     assert_eq!(
         leases.compare(at(1), "e", ours, &view(6, None)),
         LeaseCheck::Gone
@@ -218,7 +227,11 @@ fn a_view_ends_a_lease_only_if_it_is_newer_than_the_grant() {
 fn a_response_that_arrives_after_the_end_does_not_restore_the_lease() {
     let mut leases = Leases::default();
     leases.confirm(at(0), &election(), grant(1, 7, 0));
-    assert!(leases.end_lease(at(100), "e", Session(1), 7).is_some());
+    assert!(
+        leases
+            .end_lease(at(100), "e", Session(1), FencingToken(7))
+            .is_some()
+    );
     assert_eq!(
         leases.confirm(at(120), &election(), grant(1, 7, 50)),
         Confirmation::default()
@@ -229,7 +242,7 @@ fn a_response_that_arrives_after_the_end_does_not_restore_the_lease() {
             .confirm(at(150), &election(), grant(1, 7, 130))
             .is_new
     );
-    assert!(!leases.is_over(Session(1), 7));
+    assert!(!leases.is_over(Session(1), FencingToken(7)));
 }
 
 #[test]
@@ -255,11 +268,19 @@ fn the_holder_stops_before_any_replica_may_expire_the_lease() {
 fn a_withdrawn_lease_keeps_its_deadline_and_is_announced_once() {
     let mut leases = Leases::default();
     leases.confirm(at(0), &election(), grant(1, 7, 0));
-    assert_eq!(leases.withdraw(&election(), Session(1), 6), None);
-    let withdrawal = leases.withdraw(&election(), Session(1), 7).unwrap();
+    assert_eq!(
+        leases.withdraw(&election(), Session(1), FencingToken(6)),
+        None
+    );
+    let withdrawal = leases
+        .withdraw(&election(), Session(1), FencingToken(7))
+        .unwrap();
     assert_eq!(withdrawal.held_lease.deadline, at(9000));
     assert!(!withdrawal.was_announced);
-    assert_eq!(leases.withdraw(&election(), Session(1), 7), None);
+    assert_eq!(
+        leases.withdraw(&election(), Session(1), FencingToken(7)),
+        None
+    );
 
     // The response to a renewal that was sent before the withdrawal.
     let late = leases.confirm(at(3500), &election(), grant(1, 7, 3000));

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_leases::Boottime;
 use raft_leases::election::{ELECTIONS_MAX, QUEUE_MAX};
+use raft_leases::{Boottime, FencingToken};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::cache::QueuePlace;
@@ -209,7 +209,7 @@ impl EtcdClient {
                     session,
                     lease_id: LeaseId::of(session),
                     revision,
-                    token: value.token,
+                    token: FencingToken(value.token),
                     value,
                 };
                 guard.session = None;

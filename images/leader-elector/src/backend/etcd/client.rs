@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use raft_leases::Boottime;
+use raft_leases::{Boottime, FencingToken};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::{Notify, watch};
@@ -154,7 +154,7 @@ impl EtcdClient {
             return;
         };
         let is_own = removed.record.belongs_to(claim.session)
-            && [0, removed.record.token].contains(&claim.token);
+            && [FencingToken::UNSET, removed.record.token].contains(&claim.token);
         let is_last_holder =
             state.leader.is_none() && state.tokens.highest() <= removed.record.token;
         if is_own && is_last_holder {

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use management::duration::millis;
-use raft_leases::token_base;
+use raft_leases::{FencingToken, token_base};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -47,7 +47,7 @@ pub(super) struct Keys {
     /// Prefix of all keys. Ends with a slash.
     pub(super) prefix: String,
     /// Lowest token that may be given.
-    pub(super) token_floor: u64,
+    pub(super) token_floor: FencingToken,
 }
 
 /// A key of an election.
@@ -70,7 +70,7 @@ pub(super) struct Record {
     /// Revision of etcd that has written the record.
     pub(super) revision: u64,
     /// Fencing token of the lease. Has no meaning for a waiting candidate.
-    pub(super) token: u64,
+    pub(super) token: FencingToken,
     /// The JSON value of the key.
     pub(super) value: RecordValue,
 }
@@ -124,9 +124,9 @@ pub(super) struct GrantedTokens {
     /// Revision of etcd that has granted the last lease.
     revision: u64,
     /// Token of the last lease.
-    last: u64,
+    last: FencingToken,
     /// Highest token that was given by a version that stores tokens.
-    highest: u64,
+    highest: FencingToken,
 }
 
 // === impl Keys ===
@@ -191,14 +191,14 @@ impl Keys {
 
     /// The token of the next lease. It is above all earlier tokens. It is also above the wall clock,
     /// because a restored backup of etcd may lack the latest tokens.
-    pub(super) fn token_after(&self, tokens: GrantedTokens) -> u64 {
+    pub(super) fn token_after(&self, tokens: GrantedTokens) -> FencingToken {
         let highest = tokens.highest().max(self.token_floor).max(token_base());
-        highest.saturating_add(1)
+        FencingToken(highest.0.saturating_add(1))
     }
 
     /// The token that early versions give a lease of this revision.
-    fn token_of_revision(&self, revision: u64) -> u64 {
-        self.token_floor.saturating_add(revision)
+    fn token_of_revision(&self, revision: u64) -> FencingToken {
+        FencingToken(self.token_floor.0.saturating_add(revision))
     }
 
     /// Acquires a free election with an empty queue, if no lease was granted since `tokens` was read.
@@ -249,7 +249,7 @@ impl Keys {
                 let key = self.name(election, &to.key);
                 compare.push(compare_revision(&key, to.revision));
                 let value = RecordValue {
-                    token: self.token_after(tokens),
+                    token: self.token_after(tokens).0,
                     ..to.value.clone()
                 };
                 let mut steps = self.grant(election, &value, to.lease_id);
@@ -274,7 +274,7 @@ impl Keys {
         tokens: GrantedTokens,
     ) -> Value {
         let value = RecordValue {
-            token: self.token_after(tokens),
+            token: self.token_after(tokens).0,
             session: session_to_store(session, leader.lease_id),
             ..leader.value.clone()
         };
@@ -419,10 +419,10 @@ pub(super) fn check_format(kv: &KeyValue) -> Result<(), Error> {
 // === impl RecordValue, Record, GrantedTokens ===
 
 impl RecordValue {
-    pub(super) fn new(acquire: &Acquire, token: u64) -> Self {
+    pub(super) fn new(acquire: &Acquire, token: FencingToken) -> Self {
         Self {
             format: FORMAT,
-            token,
+            token: token.0,
             holder: acquire.holder.to_string(),
             ttl_ms: millis(acquire.ttl),
             priority: acquire.priority,
@@ -439,7 +439,7 @@ impl Record {
         let value: RecordValue = serde_json::from_slice(&kv.value).ok()?;
         let token = match value.token {
             0 => keys.token_of_revision(kv.mod_revision),
-            token => token,
+            token => FencingToken(token),
         };
         Some(Self {
             key,
@@ -471,7 +471,7 @@ impl Record {
 
 impl GrantedTokens {
     /// The highest token so far.
-    pub(super) fn highest(self) -> u64 {
+    pub(super) fn highest(self) -> FencingToken {
         self.last.max(self.highest)
     }
 
@@ -486,18 +486,18 @@ impl GrantedTokens {
     pub(super) fn set_last(&mut self, keys: &Keys, kv: Option<&KeyValue>) {
         self.revision = kv.map_or(0, |kv| kv.mod_revision);
         // Early versions write an empty value.
-        self.last = kv.map_or(0, |kv| {
+        self.last = kv.map_or(FencingToken::UNSET, |kv| {
             read_token(kv).unwrap_or_else(|| keys.token_of_revision(kv.mod_revision))
         });
     }
 
     /// Stores the value of the key `highest-token`, or `None` if it was deleted.
     pub(super) fn set_highest(&mut self, kv: Option<&KeyValue>) {
-        self.highest = kv.and_then(read_token).unwrap_or(0);
+        self.highest = kv.and_then(read_token).unwrap_or(FencingToken::UNSET);
     }
 }
 
-fn read_token(kv: &KeyValue) -> Option<u64> {
+fn read_token(kv: &KeyValue) -> Option<FencingToken> {
     std::str::from_utf8(&kv.value).ok()?.parse().ok()
 }
 

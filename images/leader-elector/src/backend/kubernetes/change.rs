@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_leases::{Boottime, token_base};
+use raft_leases::{Boottime, FencingToken, token_base};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -166,7 +166,9 @@ impl LeaseObjects {
     ) -> Result<Object, Failure> {
         // Tokens are above the wall clock, because the last token is missing after the Lease was deleted or
         // a backup was restored.
-        let token_after = |last_token: u64| last_token.max(self.token_floor).max(token_base()) + 1;
+        let token_after = |last_token: FencingToken| {
+            FencingToken(last_token.max(self.token_floor).max(token_base()).0 + 1)
+        };
         if let Some(object) = last_seen.object.as_ref().filter(|it| it.is_of(acquire)) {
             return Ok(object.renewed());
         }
@@ -178,10 +180,12 @@ impl LeaseObjects {
             });
         }
         let Some(object) = &last_seen.object else {
-            return Ok(Object::new(&acquire.election).grant(acquire, token_after(0)));
+            return Ok(
+                Object::new(&acquire.election).grant(acquire, token_after(FencingToken::UNSET))
+            );
         };
         if last_seen.is_free(now) {
-            let last_token = object.token().unwrap_or(0);
+            let last_token = object.token().unwrap_or(FencingToken::UNSET);
             return Ok(object.grant(acquire, token_after(last_token)));
         }
         let Some(leader) = object.lease() else {

@@ -172,6 +172,8 @@ impl LastObservation {
 
 #[cfg(test)]
 mod tests {
+    use raft_leases::FencingToken;
+
     use super::*;
     use crate::backend::{Acquire, Session};
 
@@ -190,7 +192,7 @@ mod tests {
             metadata: None,
             request_id: None,
         };
-        Object::new("e").grant(&acquire, 7)
+        Object::new("e").grant(&acquire, FencingToken(7))
     }
 
     #[test]

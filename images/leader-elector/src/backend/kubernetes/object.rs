@@ -11,6 +11,7 @@ use k8s_openapi::api::coordination::v1::{Lease as KubernetesLease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::{Timestamp, Unit};
 use kube::ResourceExt;
+use raft_leases::FencingToken;
 
 use super::error::Error;
 use crate::backend::{Acquire, Lease, Session};
@@ -112,7 +113,7 @@ impl Object {
     }
 
     /// The last token, or `None` before the first one.
-    pub(super) fn token(&self) -> Option<u64> {
+    pub(super) fn token(&self) -> Option<FencingToken> {
         self.annotation(TOKEN)?.parse().ok()
     }
 
@@ -132,15 +133,16 @@ impl Object {
         Some(Lease {
             holder,
             session: session.unwrap_or_default(),
-            token: session.and(self.token()).unwrap_or(0),
+            token: session.and(self.token()).unwrap_or(FencingToken::UNSET),
             ttl: self.ttl(),
             metadata: session.and(self.annotation(METADATA)).map(Into::into),
         })
     }
 
     /// Whether a session holds the lease. Token 0 stands for any token.
-    pub(super) fn is_held_by(&self, session: Session, token: u64) -> bool {
-        self.session() == Some(session) && (token == 0 || self.token() == Some(token))
+    pub(super) fn is_held_by(&self, session: Session, token: FencingToken) -> bool {
+        self.session() == Some(session)
+            && (token == FencingToken::UNSET || self.token() == Some(token))
     }
 
     /// Whether this candidacy holds the lease, or an earlier copy of the same request.
@@ -167,7 +169,7 @@ impl Object {
     // === changes ===
 
     /// Grants the lease with this token to a candidate.
-    pub(super) fn grant(&self, acquire: &Acquire, token: u64) -> Self {
+    pub(super) fn grant(&self, acquire: &Acquire, token: FencingToken) -> Self {
         let mut object = self.renewed();
         let previous_spec = self.0.spec.as_ref();
         // Counts transitions like client-go: neither the first holder nor the same holder again is one.
@@ -255,8 +257,8 @@ mod tests {
             "metadata": { "name": "e", "labels": { "a": "b" }, "annotations": { "c": "d" } },
             "spec": { "strategy": "OldestEmulationVersion", "leaseTransitions": 4 }
         }"#;
-        let object =
-            Object(serde_json::from_str(foreign_object).unwrap()).grant(&acquire("a", 1), 7);
+        let object = Object(serde_json::from_str(foreign_object).unwrap())
+            .grant(&acquire("a", 1), FencingToken(7));
         let json = serde_json::to_value(&object.0).unwrap();
         assert_eq!(json["metadata"]["labels"]["a"], "b");
         assert_eq!(json["metadata"]["annotations"]["c"], "d");
@@ -264,28 +266,35 @@ mod tests {
         assert_eq!(json["spec"]["leaseTransitions"], 5);
         assert_eq!(json["spec"]["leaseDurationSeconds"], 2);
         let lease = object.lease().unwrap();
-        assert_eq!((lease.token, lease.ttl), (7, Duration::from_millis(1500)));
+        assert_eq!((lease.token.0, lease.ttl), (7, Duration::from_millis(1500)));
         let free_object = object.freed();
-        assert_eq!((free_object.lease(), free_object.token()), (None, Some(7)));
+        assert_eq!(
+            (free_object.lease(), free_object.token()),
+            (None, Some(FencingToken(7)))
+        );
     }
 
     #[test]
     fn a_lease_of_another_program_has_no_session() {
-        let mut object = Object::new("e").grant(&acquire("a", 1), 7);
-        assert!(object.is_held_by(Session(1), 7));
+        let mut object = Object::new("e").grant(&acquire("a", 1), FencingToken(7));
+        assert!(object.is_held_by(Session(1), FencingToken(7)));
         object.0.spec.as_mut().unwrap().holder_identity = Some("client-go".to_owned());
         let lease = object.lease().unwrap();
         assert_eq!(
-            (&*lease.holder, lease.session, lease.token),
+            (&*lease.holder, lease.session, lease.token.0),
             ("client-go", Session(0), 0)
         );
-        assert!(!object.is_held_by(Session(1), 7));
-        assert_eq!(object.token(), Some(7), "the next token is above this one");
+        assert!(!object.is_held_by(Session(1), FencingToken(7)));
+        assert_eq!(
+            object.token(),
+            Some(FencingToken(7)),
+            "the next token is above this one"
+        );
     }
 
     #[test]
     fn every_renewal_changes_the_object() {
-        let object = Object::new("e").grant(&acquire("a", 1), 7);
+        let object = Object::new("e").grant(&acquire("a", 1), FencingToken(7));
         assert_ne!(object.renewal_marks(), object.renewed().renewal_marks());
     }
 }

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use raft_leases::Boottime;
 use raft_leases::election::ELECTIONS_MAX;
+use raft_leases::{Boottime, FencingToken};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
@@ -65,7 +65,7 @@ pub(super) struct LeaseObjects {
     pub(super) views: Views,
     pub(super) acquire_log: Arc<AcquireLog>,
     /// Lowest token that may be given.
-    pub(super) token_floor: u64,
+    pub(super) token_floor: FencingToken,
     pub(super) tasks: TaskTracker,
     leases: Mutex<BTreeMap<Arc<str>, ObservedLease>>,
 }

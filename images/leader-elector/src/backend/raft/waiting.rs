@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_leases::Boottime;
 use raft_leases::election::{Outcome, TOKEN_NONE};
+use raft_leases::{Boottime, FencingToken};
 use tokio::time::{Instant, sleep_until};
 
 use super::{AcquireResult, Raft, Session};
@@ -20,7 +20,7 @@ struct QueueGuard<'r> {
     session: Session,
     /// Token for the resignation when this is dropped. 0 also releases a lease that was granted in the meantime.
     /// [`TOKEN_NONE`] keeps it, because the same request may have got it elsewhere.
-    token: u64,
+    token: FencingToken,
     /// Whether the candidate has got the lease, or is not in the queue any longer.
     is_settled: bool,
 }
@@ -67,7 +67,7 @@ impl Raft {
         let token = if acquire.request_id.is_some() {
             TOKEN_NONE
         } else {
-            0
+            FencingToken::UNSET
         };
         let mut guard = QueueGuard {
             raft: self,

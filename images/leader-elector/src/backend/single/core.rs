@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use raft_leases::Boottime;
 use raft_leases::election::{Command, Outcome, Table};
+use raft_leases::{Boottime, FencingToken};
 use tokio::sync::watch;
 
 use crate::backend::{Lease, Session, View};
@@ -30,7 +30,7 @@ pub(super) struct Core {
 #[derive(Clone, Copy, Debug)]
 struct Renewal {
     /// Token of the lease, or 0 for a waiting candidate.
-    token: u64,
+    token: FencingToken,
     sequence: u64,
     /// When the lease or the place in the queue ends without another renewal.
     until: Boottime,
@@ -39,7 +39,7 @@ struct Renewal {
 // === impl Core ===
 
 impl Core {
-    pub(super) fn new(token_base: u64) -> Self {
+    pub(super) fn new(token_base: FencingToken) -> Self {
         let mut table = Table::default();
         table.apply(0, Command::Init { token_base }, &mut Vec::new());
         Self {
@@ -98,7 +98,7 @@ impl Core {
         self.table.is_waiting(election, holder)
     }
 
-    pub(super) fn token_highest(&self, election: &str) -> u64 {
+    pub(super) fn token_highest(&self, election: &str) -> FencingToken {
         self.table
             .lease(election)
             .map_or(self.table.token_last(), |lease| lease.token)

@@ -266,7 +266,7 @@ async fn the_queue_of_a_stalled_member_is_bounded() {
     // queue.
     let large = "x".repeat(100_000);
     let filling = async {
-        while node.outbox.send(7, remove(&large)) {
+        while node.outbox.send(MemberId(7), remove(&large)) {
             tokio::task::yield_now().await;
         }
     };
@@ -274,11 +274,11 @@ async fn the_queue_of_a_stalled_member_is_bounded() {
         .await
         .expect("it takes everything");
     let mut small = 0;
-    while node.outbox.send(7, remove("small")) {
+    while node.outbox.send(MemberId(7), remove("small")) {
         small += 1;
     }
     assert!(small <= QUEUE_FRAMES_MAX, "{small} more were taken");
-    assert_eq!(raw.session.hello.id, 1);
+    assert_eq!(raw.session.hello.id, MemberId(1));
 }
 
 #[tokio::test]

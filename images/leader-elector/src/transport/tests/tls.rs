@@ -89,7 +89,8 @@ async fn a_member_that_is_reached_by_name_needs_a_certificate_with_it() {
     by_name(&b);
     a.refuses(Refused::Auth).await;
     by_name(&c);
-    a.knows(|known| known.hellos.keys().eq([&3])).await;
+    a.knows(|known| known.hellos.keys().eq([&MemberId(3)]))
+        .await;
 }
 
 #[tokio::test]

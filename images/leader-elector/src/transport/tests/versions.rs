@@ -15,7 +15,7 @@ async fn node(id: u64, name: &'static str, versions: Versions) -> Node {
 
 /// The version on which the connection from one member to another has agreed.
 fn agreed(from: &Node, to: u64) -> u16 {
-    from.outbox.shared.route(to).unwrap().version()
+    from.outbox.shared.route(MemberId(to)).unwrap().version()
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leader_elector::backend::{Consistency, Failure};
-use raft_leases::Boottime;
+use raft_leases::{Boottime, FencingToken};
 use tokio::time::sleep;
 
 use super::{
@@ -39,7 +39,7 @@ pub(crate) async fn exclusivity<P: Deployment>(place: &mut P) {
 
 pub(crate) async fn tokens_grow<P: Deployment>(place: &mut P) {
     let sidecars = place.sidecars();
-    let mut last = 0;
+    let mut last = FencingToken::UNSET;
     for round in 0..8 {
         let backend = &sidecars[round % 2];
         let session = 100 + round as u64;
@@ -51,7 +51,7 @@ pub(crate) async fn tokens_grow<P: Deployment>(place: &mut P) {
             "{} after {last}",
             grant.lease.token
         );
-        assert!(grant.lease.token < 1 << 53);
+        assert!(grant.lease.token < FencingToken(1 << 53));
         last = grant.lease.token;
         let highest = sidecars[1].token_highest(&"e".into()).await;
         assert_eq!(highest, Ok(last), "while it is held");
@@ -148,7 +148,7 @@ pub(crate) async fn a_session_is_resumed_elsewhere<P: Deployment>(place: &mut P)
         Some(r#"{"url":"http://a"}"#)
     );
     let mut other = first.clone();
-    other.lease.token += 1;
+    other.lease.token.0 += 1;
     let wrong = renew(&b, "e", &other).await;
     assert!(matches!(wrong, Err(Failure::Lost(_))), "{wrong:?}");
     resign(&b, "e", &first).await.unwrap();

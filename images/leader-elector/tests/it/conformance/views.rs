@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use leader_elector::backend::{Consistency, View};
-use raft_leases::Boottime;
+use raft_leases::{Boottime, FencingToken};
 
 use super::{BackgroundRequest, Deployment, lease_request, renew, resign, take, wait_until};
 
@@ -52,7 +52,7 @@ pub(crate) async fn a_watch_never_goes_back<P: Deployment>(place: &mut P) {
     let mut again = a.watch(&name).await.unwrap();
     let watcher = BackgroundRequest::start(async move {
         let mut last = watch.borrow_and_update().clone();
-        let mut token = 0;
+        let mut token = FencingToken::UNSET;
         let is_last = |view: &View| {
             let metadata = view
                 .lease

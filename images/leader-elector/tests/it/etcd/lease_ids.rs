@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leader_elector::backend::{Claim, Consistency, Failure, Session};
-use raft_leases::Boottime;
+use raft_leases::{Boottime, FencingToken};
 use serde_json::json;
 
 use super::Store;
@@ -81,7 +81,7 @@ fn leases_with_negative_ids_go_on_beside_the_old_version() {
         let claim = |session| Claim {
             election: &election,
             session: Session(session),
-            token: 0,
+            token: FencingToken::UNSET,
         };
         a.renew(claim(SIGN | 1)).await.unwrap();
         a.resign(claim(SIGN | 1), None).await.unwrap();

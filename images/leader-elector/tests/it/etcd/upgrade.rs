@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use leader_elector::backend::{Backend, Claim, Consistency, Failure, Session};
+use raft_leases::FencingToken;
 use serde_json::{Value, json};
 
 use super::Store;
@@ -27,7 +28,7 @@ pub(super) struct OldVersion<'s> {
 
 impl OldVersion<'_> {
     /// Takes a free election and returns the token.
-    pub(super) fn take(&self, election: &str, holder: &str, session: u64) -> u64 {
+    pub(super) fn take(&self, election: &str, holder: &str, session: u64) -> FencingToken {
         self.grant_lease(session);
         self.grant(election, &value(holder), session, Vec::new())
     }
@@ -49,7 +50,7 @@ impl OldVersion<'_> {
 
     /// Gives an election to a waiting candidate of any version and returns the token. Fields that the
     /// old version does not know are lost.
-    pub(super) fn hand_over(&self, election: &str, session: u64) -> u64 {
+    pub(super) fn hand_over(&self, election: &str, session: u64) -> FencingToken {
         let key = queue_key(election, session);
         let mut value = stored(self.server, &key);
         for unknown in ["token", "format", "session"] {
@@ -63,14 +64,14 @@ impl OldVersion<'_> {
         self.server.request("/v3/lease/grant", &request).unwrap();
     }
 
-    fn grant(&self, election: &str, value: &Value, session: u64, more: Vec<Value>) -> u64 {
+    fn grant(&self, election: &str, value: &Value, session: u64, more: Vec<Value>) -> FencingToken {
         let token = base64(format!("/leader-elector/{election}/token").as_bytes());
         let mut changes = vec![
             put(&leader_key(election), value, session),
             json!({ "request_put": { "key": token, "value": "" } }),
         ];
         changes.extend(more);
-        self.token_floor + self.change(changes)
+        FencingToken(self.token_floor + self.change(changes))
     }
 
     /// Returns the revision of the change.
@@ -128,7 +129,7 @@ fn delete(key: &str) -> Value {
 
 fn sidecar(server: &Server, token_floor: u64) -> Arc<dyn Backend> {
     let mut config = Store::config(server);
-    config.token_floor = token_floor;
+    config.token_floor = FencingToken(token_floor);
     Store::sidecar(&config, "new")
 }
 
@@ -215,7 +216,7 @@ fn tokens_grow_whatever_the_floor_and_the_order_of_versions() {
     run::<Store>(async |place| {
         let name = Arc::from("e");
         let mut session = 0;
-        let mut highest = 0;
+        let mut highest = FencingToken::UNSET;
         for token_floor in [0, HIGH_FLOOR, 0, HIGH_FLOOR + 10] {
             let old = OldVersion {
                 server: &place.server,
@@ -324,7 +325,7 @@ fn an_election_of_a_newer_version_is_refused_by_name() {
             let claim = Claim {
                 election: &election,
                 session: Session(number),
-                token: 1,
+                token: FencingToken(1),
             };
             refused(sidecar.resign(claim, None).await, "resign");
             refused(sidecar.token_highest(&election).await.map(drop), "highest");
@@ -409,7 +410,10 @@ fn a_non_numeric_token_is_ignored() {
             let grant = take(&sidecar, lease_request(&election, "a", session))
                 .await
                 .unwrap();
-            assert!(grant.lease.token > HIGH_FLOOR, "{value:?}: {grant:?}");
+            assert!(
+                grant.lease.token > FencingToken(HIGH_FLOOR),
+                "{value:?}: {grant:?}"
+            );
         }
     });
 }

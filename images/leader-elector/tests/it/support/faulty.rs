@@ -7,7 +7,7 @@ use leader_elector::backend::{
     Acquire, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, NotReady, Reply, View,
 };
 use parking_lot::Mutex;
-use raft_leases::Boottime;
+use raft_leases::{Boottime, FencingToken};
 use tokio::sync::watch;
 
 /// A fault of the backend.
@@ -127,7 +127,7 @@ impl Backend for Faulty {
         self.inner.known_elections()
     }
 
-    fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, u64> {
+    fn token_highest<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, FencingToken> {
         self.inner.token_highest(election)
     }
 

@@ -9,6 +9,7 @@ use super::{
     ADDRESS_BYTES_MAX, FOUNDERS_MAX, FencingState, Founder, GROUP_NAME_BYTES_MAX, Group, GroupId,
     Hello, Identity, PodState,
 };
+use crate::MemberId;
 use crate::codec::{CodecError, Reader, Writer};
 use crate::election::NAME_BYTES_MAX;
 use crate::membership::MEMBERS_MAX;
@@ -61,7 +62,7 @@ impl Group {
 
     /// Whether the member with this id is a founder.
     #[must_use]
-    pub fn has_founder(&self, id: u64) -> bool {
+    pub fn has_founder(&self, id: MemberId) -> bool {
         self.founders.iter().any(|founder| founder.id == id)
     }
 
@@ -75,7 +76,7 @@ impl Group {
         let mut founders: Vec<Founder> = Vec::with_capacity(count);
         for _ in 0..count {
             let founder = Founder {
-                id: reader.number()?,
+                id: MemberId(reader.number()?),
                 name: name(reader)?,
                 witness: reader.flag()?,
             };
@@ -111,7 +112,7 @@ impl Group {
 impl Identity {
     /// Appends the identity.
     pub fn write(&self, writer: &mut Writer) {
-        writer.number(self.id).text(&self.name);
+        writer.number(self.id.0).text(&self.name);
         Group::write_optional(self.group.as_ref(), writer);
     }
 
@@ -121,7 +122,7 @@ impl Identity {
     /// The bytes are not an identity, or a value is above its limit.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
         Ok(Self {
-            id: reader.number()?,
+            id: MemberId(reader.number()?),
             name: name(reader)?,
             group: Group::read_optional(reader)?,
         })
@@ -148,7 +149,7 @@ impl Hello {
     pub fn to_bytes_in(&self, version: u16) -> Vec<u8> {
         let mut writer = Writer::default();
         writer
-            .number(self.id)
+            .number(self.id.0)
             .text(&self.name)
             .flag(self.witness)
             .text(&self.advertise);
@@ -174,7 +175,7 @@ impl Hello {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
         let mut reader = Reader::new(bytes);
         let hello = Self {
-            id: reader.number()?,
+            id: MemberId(reader.number()?),
             name: name(&mut reader)?,
             witness: reader.flag()?,
             advertise: reader.text(ADDRESS_BYTES_MAX)?,
@@ -188,7 +189,7 @@ impl Hello {
         };
         reader.end()?;
         // Raft uses the id 0 for a missing member.
-        if hello.id == 0 {
+        if hello.id == MemberId::NONE {
             Err(CodecError::Number)
         } else {
             Ok(hello)
@@ -233,7 +234,7 @@ impl PodState {
         let contacts = self.contacts.iter().take(MEMBERS_MAX);
         writer.number(contacts.len() as u64);
         for (id, address) in contacts {
-            writer.number(*id).text(address);
+            writer.number(id.0).text(address);
         }
     }
 
@@ -246,7 +247,7 @@ impl PodState {
         let has_quorum = reader.flag()?;
         let mut contacts = Vec::new();
         for _ in 0..reader.count(MEMBERS_MAX)? {
-            contacts.push((reader.number()?, reader.text(ADDRESS_BYTES_MAX)?));
+            contacts.push((MemberId(reader.number()?), reader.text(ADDRESS_BYTES_MAX)?));
         }
         Ok(Some(Self {
             is_stopping,
@@ -260,7 +261,7 @@ fn write_founders(founders: &[Founder], writer: &mut Writer) {
     writer.number(founders.len() as u64);
     for founder in founders {
         writer
-            .number(founder.id)
+            .number(founder.id.0)
             .text(&founder.name)
             .flag(founder.witness);
     }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{Hello, KnownPeers};
-use crate::Boottime;
 use crate::status::Status;
+use crate::{Boottime, FencingToken, MemberId};
 
 /// A rank leaves out the lowest bits of the last token, so that few grants change the hello.
 const RANK_SHIFT: u32 = 10;
@@ -52,14 +52,15 @@ impl Fence {
         own: &mut Hello,
         known: &KnownPeers,
         status: &Status,
-        last_token: u64,
+        last_token: FencingToken,
     ) -> Option<Fenced> {
         let has_seed = known.group_members(own).any(|it| known.is_seed(it.id));
         let connected_voters = known
             .group_members(own)
             .filter(|it| status.voters.contains(&it.id));
-        let has_quorum = connected_voters.count() > status.voters.len() / 2 && status.leader != 0;
-        let rank = (has_quorum && has_seed).then_some(last_token >> RANK_SHIFT);
+        let has_quorum =
+            connected_voters.count() > status.voters.len() / 2 && status.leader != MemberId::NONE;
+        let rank = (has_quorum && has_seed).then_some(last_token.0 >> RANK_SHIFT);
         own.fencing.get_or_insert_default().rank = rank;
         own.fencing.get_or_insert_default().sees_higher_rank = sees_higher_rank(own, known);
         if known.group_members(own).any(Hello::sees_higher_rank) {

@@ -3,20 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Hello;
+use crate::MemberId;
 
 /// The connected members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownPeers {
     /// The hellos of the members, by id.
-    pub hellos: BTreeMap<u64, Hello>,
+    pub hellos: BTreeMap<MemberId, Hello>,
     /// Ids of the connected members that the peer list has by address or by name. May include this member.
-    pub listed: BTreeSet<u64>,
+    pub listed: BTreeSet<MemberId>,
     /// Whether the peer list gets every member, sooner or later. A template or a file may name only some.
     pub lists_everyone: bool,
     /// Number of known addresses at which no member is reachable.
     pub unreachable_count: usize,
     /// For each of those addresses that DNS still knows: the member that was last reached there, if any.
-    pub silent: Vec<Option<u64>>,
+    pub silent: Vec<Option<MemberId>>,
     /// Number of addresses at which the last attempt to connect failed in the authentication.
     pub refusing: usize,
 }
@@ -24,7 +25,7 @@ pub struct KnownPeers {
 impl KnownPeers {
     /// Whether no group can be bootstrapped without this member.
     #[must_use]
-    pub fn is_seed(&self, id: u64) -> bool {
+    pub fn is_seed(&self, id: MemberId) -> bool {
         self.lists_everyone || self.listed.contains(&id)
     }
 

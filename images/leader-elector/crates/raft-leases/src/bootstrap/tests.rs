@@ -15,7 +15,7 @@ use crate::codec::{CodecError, Reader, Writer};
 fn hello(id: u64, name: &str, expected: u16) -> Hello {
     let advertise: Arc<str> = format!("{name}.example:4041").into();
     Hello {
-        id,
+        id: MemberId(id),
         name: name.into(),
         witness: false,
         advertise,
@@ -28,7 +28,7 @@ fn hello(id: u64, name: &str, expected: u16) -> Hello {
 
 fn group(ids: &[(u64, &str)]) -> Group {
     let founder = |&(id, name): &(u64, &str)| Founder {
-        id,
+        id: MemberId(id),
         name: name.into(),
         witness: false,
     };
@@ -223,12 +223,12 @@ proptest! {
         founders in prop::option::of(prop::collection::vec((any::<u64>(), ".{0,9}"), 0..9)),
     ) {
         let group = founders.map(|founders| {
-            let founder = |(id, name): (u64, String)| Founder { id, name: name.into(), witness };
+            let founder = |(id, name): (u64, String)| Founder { id: MemberId(id), name: name.into(), witness };
             Group::of(founders.into_iter().map(founder).collect())
         });
         let hello = Hello { witness, group, ..hello(id, &name, expected) };
         prop_assert_eq!(Hello::from_bytes(&hello.to_bytes()), Ok(hello.clone()));
-        let identity = Identity { id, name: hello.name, group: hello.group };
+        let identity = Identity { id: MemberId(id), name: hello.name, group: hello.group };
         let mut writer = Writer::default();
         identity.write(&mut writer);
         prop_assert_eq!(Identity::read(&mut Reader::new(&writer.bytes)), Ok(identity));
@@ -251,7 +251,7 @@ fn a_hello_has_only_the_parts_that_its_receiver_can_read() {
     let pod = PodState {
         is_stopping: true,
         has_quorum: false,
-        contacts: vec![(2, "10.0.0.2:4041".into())],
+        contacts: vec![(MemberId(2), "10.0.0.2:4041".into())],
     };
     let in_pod = Hello {
         pod: Some(pod),
@@ -280,7 +280,7 @@ fn member_id_zero_and_duplicate_founders_are_refused() {
     assert_eq!(Hello::from_bytes(&zero.to_bytes()), Err(CodecError::Number));
     let mut twice = group(&[(1, "a")]);
     twice.founders.push(twice.founders[0].clone());
-    zero.id = 1;
+    zero.id = MemberId(1);
     assert_eq!(
         Hello::from_bytes(&in_group(zero, &twice).to_bytes()),
         Err(CodecError::Order)

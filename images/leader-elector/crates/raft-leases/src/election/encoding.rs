@@ -7,6 +7,7 @@ use super::{
     Acquire, Command, ELECTIONS_MAX, ENDED_SESSIONS_MAX, Election, Held, Lease, METADATA_BYTES_MAX,
     NAME_BYTES_MAX, QUEUE_MAX, REQUEST_ID_BYTES_MAX, Session, Table, Waiting,
 };
+use crate::FencingToken;
 use crate::codec::{CodecError, Reader, Writer};
 
 /// Maximum size of an encoded command.
@@ -31,7 +32,7 @@ impl Command {
     pub fn write(&self, writer: &mut Writer) {
         match self {
             Self::Init { token_base } => {
-                writer.number(0).number(*token_base);
+                writer.number(0).number(token_base.0);
             }
             Self::Acquire(acquire) => {
                 writer.number(1);
@@ -44,7 +45,7 @@ impl Command {
             } => {
                 writer.number(2).text(election);
                 session.write(writer);
-                writer.number(*token);
+                writer.number(token.0);
             }
             Self::Resign {
                 election,
@@ -54,7 +55,7 @@ impl Command {
             } => {
                 writer.number(3).text(election);
                 session.write(writer);
-                writer.number(*token).optional(successor.as_deref());
+                writer.number(token.0).optional(successor.as_deref());
             }
             Self::Expire {
                 election,
@@ -64,7 +65,7 @@ impl Command {
             } => {
                 writer.number(4).text(election);
                 session.write(writer);
-                writer.number(*token).number(*sequence);
+                writer.number(token.0).number(*sequence);
             }
         }
     }
@@ -76,24 +77,24 @@ impl Command {
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
         Ok(match reader.number()? {
             0 => Self::Init {
-                token_base: reader.number()?,
+                token_base: FencingToken(reader.number()?),
             },
             1 => Self::Acquire(Acquire::read(reader)?),
             2 => Self::Renew {
                 election: name(reader)?,
                 session: Session::read(reader)?,
-                token: reader.number()?,
+                token: FencingToken(reader.number()?),
             },
             3 => Self::Resign {
                 election: name(reader)?,
                 session: Session::read(reader)?,
-                token: reader.number()?,
+                token: FencingToken(reader.number()?),
                 successor: reader.optional(NAME_BYTES_MAX)?,
             },
             4 => Self::Expire {
                 election: name(reader)?,
                 session: Session::read(reader)?,
-                token: reader.number()?,
+                token: FencingToken(reader.number()?),
                 sequence: reader.number()?,
             },
             tag => return Err(CodecError::Tag(tag)),
@@ -135,7 +136,7 @@ impl Table {
         let mut writer = Writer::default();
         writer
             .number(TABLE_VERSION)
-            .number(self.token_last)
+            .number(self.token_last.0)
             .number(self.version_forgotten);
         writer.number(self.ended.len() as u64);
         self.ended
@@ -146,7 +147,7 @@ impl Table {
             writer
                 .text(name)
                 .number(election.version)
-                .number(election.token);
+                .number(election.token.0);
             writer.flag(election.held.is_some());
             if let Some(held) = &election.held {
                 held.write(&mut writer);
@@ -168,7 +169,7 @@ impl Table {
         let mut reader = Reader::new(bytes);
         reader.format(TABLE_VERSION)?;
         let mut table = Self {
-            token_last: reader.number()?,
+            token_last: FencingToken(reader.number()?),
             version_forgotten: reader.number()?,
             ..Self::default()
         };
@@ -201,7 +202,7 @@ impl Table {
                 name,
                 Election {
                     version,
-                    token,
+                    token: FencingToken(token),
                     held,
                     queue,
                 },
@@ -218,7 +219,7 @@ impl Held {
         writer.text(&lease.holder);
         lease.session.write(writer);
         writer
-            .number(lease.token)
+            .number(lease.token.0)
             .duration(lease.ttl)
             .optional(lease.metadata.as_deref());
         writer
@@ -230,7 +231,7 @@ impl Held {
         let lease = Lease {
             holder: name(reader)?,
             session: Session::read(reader)?,
-            token: reader.number()?,
+            token: FencingToken(reader.number()?),
             ttl: reader.duration()?,
             metadata: reader.optional(METADATA_BYTES_MAX)?,
         };

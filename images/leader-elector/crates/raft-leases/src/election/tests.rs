@@ -60,18 +60,18 @@ fn parse(words: &[&str]) -> Command {
         "renew" => Command::Renew {
             election: election(),
             session: session(words[2]),
-            token: number("#"),
+            token: FencingToken(number("#")),
         },
         "resign" => Command::Resign {
             election: election(),
             session: session(&words[2][1..]),
-            token: 0,
+            token: FencingToken::UNSET,
             successor: value("to=").map(Into::into),
         },
         "expire" => Command::Expire {
             election: election(),
             session: session(words[2]),
-            token: number("#"),
+            token: FencingToken(number("#")),
             sequence: number("*"),
         },
         other => panic!("unknown command {other}"),
@@ -246,7 +246,7 @@ fn changes_have_the_state_of_the_table() {
         .map(|change| {
             (
                 change.version,
-                change.token,
+                change.token.0,
                 change.lease.as_ref().map(lease),
             )
         })

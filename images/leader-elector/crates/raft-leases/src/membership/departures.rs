@@ -19,8 +19,8 @@ use std::time::Duration;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 
 use super::{Step, View, change, promote, remove, single};
-use crate::Boottime;
 use crate::pods::Pods;
+use crate::{Boottime, MemberId};
 
 /// Votes move this long after the last announcement of a stop. Pods that are deleted together announce their stops
 /// at slightly different times, and a vote must not go to the pod that is merely the last one.
@@ -30,7 +30,7 @@ impl View {
     /// The next step for members that stop or are gone.
     pub(super) fn departure(&self, now: Boottime) -> Option<Step> {
         let pods = self.pods.as_ref()?;
-        let stays = |id: &u64| !self.is_stopping(*id) && self.is_reachable(*id, now);
+        let stays = |id: &MemberId| !self.is_stopping(*id) && self.is_reachable(*id, now);
         if self.is_stopping(self.leader) && self.voters.iter().any(stays) {
             return Some(Step::TransferLeadership);
         }
@@ -42,7 +42,7 @@ impl View {
     }
 
     /// Whether a member has announced its stop.
-    pub(super) fn is_stopping(&self, id: u64) -> bool {
+    pub(super) fn is_stopping(&self, id: MemberId) -> bool {
         let pods = self.pods.as_ref();
         pods.is_some_and(|pods| pods.stopping.contains(&id))
     }
@@ -66,7 +66,7 @@ impl View {
             return None;
         }
         let stopping_voters = self.stopping_voters(now);
-        let is_gone = |id: &u64| pods.unlisted.contains(id) || !stopping_voters.is_empty();
+        let is_gone = |id: &MemberId| pods.unlisted.contains(id) || !stopping_voters.is_empty();
         let gone_voter = self.silent_voters(now).find(is_gone);
 
         let id = gone_voter.or(stopping_voters.first().copied())?;
@@ -81,7 +81,7 @@ impl View {
         Some(change(&[remove(id)], &[]))
     }
 
-    fn silent_voters(&self, now: Boottime) -> impl Iterator<Item = u64> {
+    fn silent_voters(&self, now: Boottime) -> impl Iterator<Item = MemberId> {
         self.voters
             .iter()
             .copied()
@@ -90,11 +90,11 @@ impl View {
 
     /// The voters that have announced their stop, without the leader. The highest number in a name comes first, because
     /// a StatefulSet that was scaled to zero comes back with its lowest numbers.
-    fn stopping_voters(&self, now: Boottime) -> Vec<u64> {
+    fn stopping_voters(&self, now: Boottime) -> Vec<MemberId> {
         if now.since(self.last_stop) < STOPS_SETTLE {
             return Vec::new();
         }
-        let mut voters: Vec<u64> = self.voters.iter().copied().collect();
+        let mut voters: Vec<MemberId> = self.voters.iter().copied().collect();
         voters.retain(|id| *id != self.leader && self.is_stopping(*id));
         voters.sort_by_key(|id| self.members.get(id).map(|it| (it.name.len(), &it.name)));
         voters.reverse();
@@ -102,6 +102,6 @@ impl View {
     }
 }
 
-fn demote(id: u64) -> ConfChangeSingle {
+fn demote(id: MemberId) -> ConfChangeSingle {
     single(id, ConfChangeType::AddLearnerNode)
 }

@@ -10,7 +10,7 @@ pub(super) const NOW: Boottime = Boottime(Duration::from_secs(1_000));
 /// A group with these voters. Member 1 leads, and all are alive and up to date.
 pub(super) fn group(voters: &[u64]) -> View {
     let mut view = View {
-        leader: 1,
+        leader: MemberId(1),
         max_voters: 5,
         min_voters: 3,
         dead_after: Duration::from_secs(60),
@@ -18,7 +18,7 @@ pub(super) fn group(voters: &[u64]) -> View {
         ..View::default()
     };
     for id in voters {
-        view.voters.insert(*id);
+        view.voters.insert(MemberId(*id));
         member(&mut view, *id, &format!("m{id}"));
     }
     view
@@ -26,15 +26,15 @@ pub(super) fn group(voters: &[u64]) -> View {
 
 fn member(view: &mut View, id: u64, name: &str) {
     view.members.insert(
-        id,
+        MemberId(id),
         Member {
             name: name.into(),
             witness: false,
         },
     );
-    if id != view.leader {
+    if id != view.leader.0 {
         view.progress.insert(
-            id,
+            MemberId(id),
             Progress {
                 last_contact: NOW,
                 caught_up_since: Some(ago(100)),
@@ -44,13 +44,13 @@ fn member(view: &mut View, id: u64, name: &str) {
 }
 
 pub(super) fn learner(view: &mut View, id: u64, name: &str) {
-    view.learners.insert(id);
+    view.learners.insert(MemberId(id));
     member(view, id, name);
 }
 
 pub(super) fn silent(view: &mut View, id: u64, seconds: u64) {
     view.progress.insert(
-        id,
+        MemberId(id),
         Progress {
             last_contact: ago(seconds),
             caught_up_since: None,
@@ -60,7 +60,7 @@ pub(super) fn silent(view: &mut View, id: u64, seconds: u64) {
 
 pub(super) fn kept_up_for(view: &mut View, id: u64, seconds: u64) {
     view.progress.insert(
-        id,
+        MemberId(id),
         Progress {
             last_contact: NOW,
             caught_up_since: Some(ago(seconds)),
@@ -71,7 +71,7 @@ pub(super) fn kept_up_for(view: &mut View, id: u64, seconds: u64) {
 fn lease_request(view: &mut View, id: u64, name: &str) {
     view.joins.push((
         Join {
-            id,
+            id: MemberId(id),
             name: name.into(),
             witness: false,
         },
@@ -132,7 +132,7 @@ fn a_new_name_becomes_a_learner_and_is_named_in_the_context() {
     let mut view = group(&[1, 2, 3]);
     view.joins.push((
         Join {
-            id: 9,
+            id: MemberId(9),
             name: "new".into(),
             witness: true,
         },
@@ -146,7 +146,10 @@ fn a_new_name_becomes_a_learner_and_is_named_in_the_context() {
         name: "new".into(),
         witness: true,
     };
-    assert_eq!(decode_context(&change.context), Ok(vec![(9, member)]));
+    assert_eq!(
+        decode_context(&change.context),
+        Ok(vec![(MemberId(9), member)])
+    );
 }
 
 #[test]
@@ -207,7 +210,7 @@ fn a_learner_must_have_kept_up_and_be_alive() {
         last_contact: ago(5),
         caught_up_since: Some(ago(50)),
     };
-    view.progress.insert(3, progress);
+    view.progress.insert(MemberId(3), progress);
     assert_eq!(step(&view), "nothing");
 }
 
@@ -232,7 +235,7 @@ fn witnesses_come_first_then_those_that_kept_up_longest() {
     kept_up_for(&mut view, 4, 200);
     assert_eq!(step(&view), "v4");
     view.members.insert(
-        5,
+        MemberId(5),
         Member {
             name: "m5".into(),
             witness: true,
@@ -248,7 +251,7 @@ fn a_wiped_voter_is_let_in_and_then_replaces_its_old_id() {
     lease_request(&mut view, 33, "m3");
     assert_eq!(step(&view), "l33");
     learner(&mut view, 33, "m3");
-    view.progress.insert(33, Progress::new(NOW));
+    view.progress.insert(MemberId(33), Progress::new(NOW));
     assert_eq!(step(&view), "nothing", "it has not caught up");
     kept_up_for(&mut view, 33, 0);
     assert_eq!(step(&view), "r3 v33", "at once");
@@ -323,8 +326,8 @@ fn after_a_removal_a_learner_gets_the_vote() {
     learner(&mut view, 6, "m6");
     view.removals.insert("m5".into());
     assert_eq!(step(&view), "r5");
-    view.voters.remove(&5);
-    view.members.remove(&5);
+    view.voters.remove(&MemberId(5));
+    view.members.remove(&MemberId(5));
     assert_eq!(step(&view), "v6");
 }
 
@@ -350,7 +353,7 @@ fn the_operator_removes_by_name() {
     view.removals = ["m4".into()].into();
     assert_eq!(step(&view), "r4");
     view.learners.clear();
-    view.members.remove(&4);
+    view.members.remove(&MemberId(4));
     lease_request(&mut view, 4, "m4");
     assert_eq!(
         step(&view),
@@ -363,14 +366,14 @@ fn the_operator_removes_by_name() {
 fn contexts_are_read_as_written() {
     let members = [
         (
-            u64::MAX,
+            MemberId(u64::MAX),
             Member {
                 name: "a".into(),
                 witness: true,
             },
         ),
         (
-            7,
+            MemberId(7),
             Member {
                 name: "b".into(),
                 witness: false,
@@ -401,9 +404,9 @@ prop_compose! {
         for (number, (votes, silence, kept_up, name)) in members.into_iter().enumerate() {
             let id = number as u64 + 2;
             member(&mut view, id, &format!("m{name}"));
-            if votes > 0 { view.voters.insert(id) } else { view.learners.insert(id) };
+            if votes > 0 { view.voters.insert(MemberId(id)) } else { view.learners.insert(MemberId(id)) };
             let caught_up_since = (kept_up > 0).then(|| ago(kept_up));
-            view.progress.insert(id, Progress { last_contact: ago(silence.saturating_sub(60) * 3), caught_up_since });
+            view.progress.insert(MemberId(id), Progress { last_contact: ago(silence.saturating_sub(60) * 3), caught_up_since });
         }
         for (id, name) in joins {
             lease_request(&mut view, id, &format!("m{name}"));
@@ -418,7 +421,7 @@ proptest! {
     /// new ones, and Raft accepts the change.
     #[test]
     fn every_step_keeps_the_quorum(view in any_view()) {
-        let live = |id: &u64| view.is_live(*id, NOW);
+        let live = |id: &MemberId| view.is_live(*id, NOW);
         // Without a majority, this member would not lead.
         if view.voters.iter().filter(|id| live(id)).count() <= view.voters.len() / 2 {
             return Ok(());
@@ -426,7 +429,7 @@ proptest! {
         let Some(Step::Change(change)) = next_step(&view, NOW) else { return Ok(()) };
         let mut voters = view.voters.clone();
         for single in change.changes.iter() {
-            let id = single.node_id;
+            let id = MemberId(single.node_id);
             match single.get_change_type() {
                 ConfChangeType::AddNode => {
                     prop_assert!(view.learners.contains(&id), "only learners get a vote");

@@ -100,7 +100,7 @@ impl Replica {
         };
         self.state
             .members
-            .retain(|id, _: &mut Member| is_member(id));
+            .retain(|id, _: &mut Member| is_member(&id.0));
         self.conf_state = conf_state;
         // A new member needs a snapshot that names it.
         self.is_snapshot_due = true;

@@ -4,6 +4,7 @@ use raft::eraftpb::{ConfState, HardState, Snapshot};
 
 use super::state::ReplicatedState;
 use super::{Member, Options, Replica};
+use crate::FencingToken;
 use crate::bootstrap::{Founder, Group};
 use crate::election::Command;
 use crate::store::Write;
@@ -22,7 +23,7 @@ const RECOVERY_DISTANCE: u64 = 1 << 32;
 fn voters_and_learners(group: &Group) -> (Vec<u64>, Vec<u64>) {
     let mut founders: Vec<&Founder> = group.founders.iter().collect();
     founders.sort_by_key(|founder| (!founder.witness, founder.id));
-    let mut voters: Vec<u64> = founders.iter().map(|founder| founder.id).collect();
+    let mut voters: Vec<u64> = founders.iter().map(|founder| founder.id.0).collect();
     let learners = voters.split_off(voters.len().min(FOUNDING_VOTERS_MAX));
     (voters, learners)
 }
@@ -55,7 +56,7 @@ impl Replica {
     /// member has applied. New tokens are above `token_base`, because the lost members may have given tokens that are
     /// unknown here. Other members get this state when they join again.
     #[must_use]
-    pub fn recovered_state(&self, token_base: u64) -> Write {
+    pub fn recovered_state(&self, token_base: FencingToken) -> Write {
         let Options {
             id, name, witness, ..
         } = &self.options;
@@ -72,7 +73,7 @@ impl Replica {
         state
             .table
             .apply(index, Command::Init { token_base }, &mut Vec::new());
-        let conf_state = ConfState::from(([*id], []));
+        let conf_state = ConfState::from(([id.0], []));
         start_from(state.to_snapshot(index, raft.term, conf_state))
     }
 }

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2};
 
 use super::{JOINS_MAX, Replica};
-use crate::Boottime;
 use crate::codec::{CodecError, Reader, Writer};
 use crate::membership::{JOIN_VALID, Progress, Step, View, next_step};
 use crate::pods::Pods;
 use crate::wire::Join;
+use crate::{Boottime, MemberId};
 
 /// Maximum number of changes in one step.
 const CHANGES_MAX: usize = 16;
@@ -27,7 +27,7 @@ pub(super) struct MembershipManager {
     /// bring back the old id.
     joins: BTreeMap<Arc<str>, (Join, Boottime)>,
     removals: BTreeSet<Arc<str>>,
-    progress: BTreeMap<u64, Progress>,
+    progress: BTreeMap<MemberId, Progress>,
 }
 
 // === impl MembershipManager ===
@@ -64,7 +64,7 @@ impl MembershipManager {
         self.removals.insert(name.into());
     }
 
-    pub(super) fn note_contact(&mut self, now: Boottime, from: u64) {
+    pub(super) fn note_contact(&mut self, now: Boottime, from: MemberId) {
         if let Some(progress) = self.progress.get_mut(&from) {
             progress.last_contact = now;
         }
@@ -91,11 +91,11 @@ impl Replica {
         }
         let own_id = raft.id;
         let last_index = raft.raft_log.last_index();
-        let matched_indexes: BTreeMap<u64, u64> = raft
+        let matched_indexes: BTreeMap<MemberId, u64> = raft
             .prs()
             .iter()
             .filter(|(id, _)| **id != own_id)
-            .map(|(&id, progress)| (id, progress.matched))
+            .map(|(&id, progress)| (MemberId(id), progress.matched))
             .collect();
         self.membership_manager
             .progress
@@ -135,8 +135,20 @@ impl Replica {
     fn view(&self) -> View {
         View {
             leader: self.options.id,
-            voters: self.conf_state.voters.iter().copied().collect(),
-            learners: self.conf_state.learners.iter().copied().collect(),
+            voters: self
+                .conf_state
+                .voters
+                .iter()
+                .copied()
+                .map(MemberId)
+                .collect(),
+            learners: self
+                .conf_state
+                .learners
+                .iter()
+                .copied()
+                .map(MemberId)
+                .collect(),
             members: self.state.members.clone(),
             joins: self.membership_manager.joins.values().cloned().collect(),
             removals: self.membership_manager.removals.clone(),

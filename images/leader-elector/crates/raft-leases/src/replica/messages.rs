@@ -1,5 +1,6 @@
 //! Inputs and outputs of a replica.
 
+use crate::MemberId;
 use crate::election::{Change, Outcome};
 use crate::store::Write;
 use crate::wire::{Frame, RequestNumber};
@@ -8,7 +9,7 @@ use crate::wire::{Frame, RequestNumber};
 #[derive(Debug, Default)]
 pub struct Ready {
     /// Frames that may be sent at once, each with the id of its receiver.
-    pub frames: Vec<(u64, Frame)>,
+    pub frames: Vec<(MemberId, Frame)>,
     /// Results that do not depend on the write.
     pub results: StepResults,
     /// State to save before [`Replica::after_write`](super::Replica::after_write) is called. The write says whether
@@ -20,7 +21,7 @@ pub struct Ready {
 #[derive(Debug, Default)]
 pub struct StepResults {
     /// Frames that may be sent only after the write.
-    pub frames: Vec<(u64, Frame)>,
+    pub frames: Vec<(MemberId, Frame)>,
     /// Changed leases.
     pub changes: Vec<Change>,
     /// Finished requests of this member.

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::{FencingToken, MemberId};
+
 /// Configuration of a replica.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Id of the member. No other member ever has the same one.
-    pub id: u64,
+    pub id: MemberId,
     /// Name of the member. The name stays the same if the member loses its disk.
     pub name: Arc<str>,
     /// Whether the member has no application and never holds a lease.
@@ -27,9 +29,9 @@ pub struct Options {
     /// Seed of all random numbers, such as election timeouts.
     pub seed: u64,
     /// Where the tokens of a new group begin: [`crate::token_base`].
-    pub token_base: u64,
+    pub token_base: FencingToken,
     /// Lowest token that may be given.
-    pub token_floor: u64,
+    pub token_floor: FencingToken,
     /// Number of entries that are applied between two snapshots.
     pub snapshot_every: u64,
 }
@@ -38,7 +40,7 @@ pub struct Options {
 /// a partial network partition deposes every leader.
 pub(super) fn raft_config(options: &Options, applied: u64) -> raft::Config {
     raft::Config {
-        id: options.id,
+        id: options.id.0,
         election_tick: usize::from(options.election_ticks),
         heartbeat_tick: usize::from(options.heartbeat_ticks),
         applied,

@@ -11,15 +11,19 @@ use std::time::Duration;
 use crate::Boottime;
 use crate::wire::RequestNumber;
 
+/// Identifies a query to the leader. Later queries of a process have higher numbers.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct QueryNumber(pub(super) u64);
+
 /// Reads of this member.
 #[derive(Default)]
 pub(super) struct Reads {
     waiting: Vec<Read>,
     /// Number of the last query, and when it was sent. `None` after its response.
-    query: Option<(u64, Boottime)>,
+    query: Option<(QueryNumber, Boottime)>,
     /// Reads that are complete when this index is applied.
     confirmed_reads: Vec<(u64, Vec<Read>)>,
-    last_query: u64,
+    last_query: QueryNumber,
 }
 
 #[derive(Clone, Copy)]
@@ -27,7 +31,7 @@ struct Read {
     request: RequestNumber,
     start: Boottime,
     /// The first query that was sent after the read. Only the response to this or a later query is new enough.
-    first_query: u64,
+    first_query: QueryNumber,
 }
 
 // === impl Reads ===
@@ -38,7 +42,7 @@ impl Reads {
     pub(super) fn new(first: u64) -> Self {
         // The first number is in the lower half of all numbers, so there are always enough larger ones.
         Self {
-            last_query: first >> 1,
+            last_query: QueryNumber(first >> 1),
             ..Self::default()
         }
     }
@@ -51,27 +55,31 @@ impl Reads {
         self.waiting.push(Read {
             request,
             start: now,
-            first_query: self.last_query + 1,
+            first_query: QueryNumber(self.last_query.0 + 1),
         });
     }
 
     /// Returns the number of a query that must be sent now. Without a response, a query is repeated after
     /// `repeat_after`.
-    pub(super) fn next_query(&mut self, now: Boottime, repeat_after: Duration) -> Option<u64> {
+    pub(super) fn next_query(
+        &mut self,
+        now: Boottime,
+        repeat_after: Duration,
+    ) -> Option<QueryNumber> {
         let is_pending = self
             .query
             .is_some_and(|(_, sent_at)| now.since(sent_at) <= repeat_after);
         if is_pending || self.waiting.is_empty() {
             return None;
         }
-        self.last_query += 1;
+        self.last_query.0 += 1;
         self.query = Some((self.last_query, now));
         Some(self.last_query)
     }
 
     /// Stores that a majority has confirmed a query, which need not be the last one. `index` was committed when the
     /// query was sent.
-    pub(super) fn confirm(&mut self, context: u64, index: u64) {
+    pub(super) fn confirm(&mut self, context: QueryNumber, index: u64) {
         if context > self.last_query {
             return;
         }

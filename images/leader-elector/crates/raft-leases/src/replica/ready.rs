@@ -3,12 +3,13 @@
 
 use raft::eraftpb::{Message, MessageType, Snapshot};
 
+use super::reads::QueryNumber;
 use super::{Completed, Options, Pending, Ready, Replica, StepResults};
-use crate::Boottime;
 use crate::codec::Writer;
 use crate::election::Command;
 use crate::store::Write;
 use crate::wire::{self, Frame, Proposal, RequestNumber};
+use crate::{Boottime, FencingToken, MemberId};
 
 /// Maximum size of a log entry. Many commands share one, and several entries must fit into a frame.
 const ENTRY_BYTES_MAX: usize = 256 * 1024;
@@ -49,14 +50,15 @@ impl Replica {
     fn take_raft_ready(
         &mut self,
         now: Boottime,
-        mut frames: Vec<(u64, Frame)>,
+        mut frames: Vec<(MemberId, Frame)>,
         mut results: StepResults,
     ) -> Ready {
         let mut ready = self.node.ready();
         self.send(now, ready.take_messages(), &mut frames);
         for state in ready.take_read_states() {
             if let Ok(context) = <[u8; 8]>::try_from(&*state.request_ctx) {
-                self.reads.confirm(u64::from_be_bytes(context), state.index);
+                self.reads
+                    .confirm(QueryNumber(u64::from_be_bytes(context)), state.index);
             }
         }
 
@@ -131,12 +133,12 @@ impl Replica {
 
     /// Passes waiting commands to Raft if this member leads, and otherwise to the leader.
     fn flush(&mut self, now: Boottime) {
-        let leader = self.node.raft.leader_id;
-        if leader == 0 {
+        let leader = self.leader();
+        if leader == MemberId::NONE {
             return;
         }
         if let Some(context) = self.reads.next_query(now, self.options.tick * 4) {
-            self.node.read_index(context.to_be_bytes().to_vec());
+            self.node.read_index(context.0.to_be_bytes().to_vec());
         }
 
         let own_proposals = self.requests.take_unsent(now);
@@ -158,7 +160,7 @@ impl Replica {
             batch.insert(
                 0,
                 Proposal {
-                    origin: 0,
+                    origin: MemberId::NONE,
                     request: RequestNumber(0),
                     command: init,
                 },
@@ -181,7 +183,7 @@ impl Replica {
             ..
         } = self.options;
         let last = self.state.table.token_last();
-        let token_base = if last == 0 {
+        let token_base = if last == FencingToken::UNSET {
             token_floor.max(token_base)
         } else {
             token_floor
@@ -194,13 +196,13 @@ impl Replica {
         &mut self,
         now: Boottime,
         messages: Vec<Message>,
-        frames: &mut Vec<(u64, Frame)>,
+        frames: &mut Vec<(MemberId, Frame)>,
     ) {
         for message in messages {
             if message.get_msg_type() == MessageType::MsgSnapshot {
-                self.snapshots_sent.insert(message.to, now);
+                self.snapshots_sent.insert(MemberId(message.to), now);
             }
-            frames.push((message.to, Frame::Raft(message)));
+            frames.push((MemberId(message.to), Frame::Raft(message)));
         }
     }
 

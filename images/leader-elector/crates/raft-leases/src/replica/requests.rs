@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::Boottime;
 use crate::election::{Command, Outcome};
 use crate::wire::{Proposal, RequestNumber};
+use crate::{Boottime, MemberId};
 
 /// Maximum number of waiting commands. Further ones are refused.
 const REQUESTS_MAX: usize = 20_000;
@@ -30,7 +30,7 @@ struct Request {
 
 /// All waiting commands, by number.
 pub(super) struct Requests {
-    origin: u64,
+    origin: MemberId,
     last_number: u64,
     requests: BTreeMap<RequestNumber, Request>,
     /// Numbers of the commands that must be sent to the current leader.
@@ -44,7 +44,7 @@ pub(super) struct Requests {
 impl Requests {
     /// Requests are numbered from `first`, which is random, so that a restarted member does not confuse
     /// the result of an earlier request with that of a new one.
-    pub(super) fn new(origin: u64, first: u64, repeat_after: Duration) -> Self {
+    pub(super) fn new(origin: MemberId, first: u64, repeat_after: Duration) -> Self {
         Self {
             origin,
             last_number: first,
@@ -151,7 +151,7 @@ impl Requests {
     /// as success.
     pub(super) fn complete(
         &mut self,
-        origin: u64,
+        origin: MemberId,
         request: RequestNumber,
         outcome: Outcome,
     ) -> Option<Outcome> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use raft::eraftpb::{ConfState, Snapshot};
 
 use super::Member;
+use crate::MemberId;
 use crate::bootstrap::Group;
 use crate::codec::{CodecError, Reader, Writer};
 use crate::election::{NAME_BYTES_MAX, Table};
@@ -19,7 +20,7 @@ const TABLE_BYTES_MAX: usize = 16 * 1024 * 1024;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ReplicatedState {
     pub(super) table: Table,
-    pub(super) members: BTreeMap<u64, Member>,
+    pub(super) members: BTreeMap<MemberId, Member>,
 }
 
 // === impl ReplicatedState ===
@@ -59,7 +60,7 @@ impl ReplicatedState {
             .number(STATE_VERSION)
             .number(self.members.len() as u64);
         for (id, member) in &self.members {
-            writer.number(*id).text(&member.name).flag(member.witness);
+            writer.number(id.0).text(&member.name).flag(member.witness);
         }
         writer.slice(&self.table.to_bytes());
         writer.bytes
@@ -70,7 +71,7 @@ impl ReplicatedState {
         reader.format(STATE_VERSION)?;
         let mut members = BTreeMap::new();
         for _ in 0..reader.count(MEMBERS_MAX)? {
-            let id = reader.number()?;
+            let id = MemberId(reader.number()?);
             let member = Member {
                 name: reader.text(NAME_BYTES_MAX)?,
                 witness: reader.flag()?,

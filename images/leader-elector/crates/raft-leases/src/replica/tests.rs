@@ -5,25 +5,25 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Completed, Options, Replica};
-use crate::Boottime;
 use crate::bootstrap::{Founder, Group, GroupId};
 use crate::election::{Acquire, Command, Outcome, Session};
 use crate::store::{MemoryStore, Store};
 use crate::wire::{Frame, Join};
+use crate::{Boottime, FencingToken, MemberId};
 
 struct World {
     group: Group,
     now: Boottime,
-    replicas: BTreeMap<u64, Replica>,
-    disks: BTreeMap<u64, MemoryStore>,
-    cut: Vec<u64>,
-    completed_requests: Vec<(u64, Completed)>,
+    replicas: BTreeMap<MemberId, Replica>,
+    disks: BTreeMap<MemberId, MemoryStore>,
+    cut: Vec<MemberId>,
+    completed_requests: Vec<(MemberId, Completed)>,
 }
 
-fn options(id: u64) -> Options {
+fn options(id: MemberId) -> Options {
     Options {
         id,
-        name: format!("member-{}", id % 10).into(),
+        name: format!("member-{}", id.0 % 10).into(),
         witness: false,
         tick: Duration::from_millis(25),
         election_ticks: 16,
@@ -31,9 +31,9 @@ fn options(id: u64) -> Options {
         max_voters: 5,
         min_voters: 3,
         dead_after: Duration::ZERO,
-        seed: id,
-        token_base: 1_700_000_000 << 20,
-        token_floor: 0,
+        seed: id.0,
+        token_base: FencingToken(1_700_000_000 << 20),
+        token_floor: FencingToken::UNSET,
         snapshot_every: 50,
     }
 }
@@ -48,7 +48,7 @@ impl World {
         };
         let group = Group {
             id: GroupId(7),
-            founders: (1..=count).map(founder).collect(),
+            founders: (1..=count).map(MemberId).map(founder).collect(),
         };
         let mut world = Self {
             group,
@@ -58,12 +58,12 @@ impl World {
             cut: Vec::new(),
             completed_requests: Vec::new(),
         };
-        (1..=count).for_each(|id| world.start(id));
+        (1..=count).map(MemberId).for_each(|id| world.start(id));
         world.pass(Duration::from_secs(2));
         world
     }
 
-    fn start(&mut self, id: u64) {
+    fn start(&mut self, id: MemberId) {
         let saved_state = self.disks.entry(id).or_default().load().expect("loads");
         let replica =
             Replica::new(options(id), &self.group, saved_state, self.now).expect("starts");
@@ -142,8 +142,8 @@ impl World {
         turns
     }
 
-    fn leader(&self) -> u64 {
-        let leads = |(id, replica): (&u64, &Replica)| {
+    fn leader(&self) -> MemberId {
+        let leads = |(id, replica): (&MemberId, &Replica)| {
             (replica.status().leads && !self.cut.contains(id)).then_some(*id)
         };
         self.replicas
@@ -152,7 +152,7 @@ impl World {
             .expect("a replica leads")
     }
 
-    fn execute(&mut self, at: u64, command: Command) -> Outcome {
+    fn execute(&mut self, at: MemberId, command: Command) -> Outcome {
         let now = self.now;
         let number = self
             .replicas
@@ -184,7 +184,7 @@ fn acquire(session: u64, wait: bool) -> Command {
     })
 }
 
-fn renew(session: u64, token: u64) -> Command {
+fn renew(session: u64, token: FencingToken) -> Command {
     Command::Renew {
         election: "e".into(),
         session: Session(session),
@@ -192,7 +192,7 @@ fn renew(session: u64, token: u64) -> Command {
     }
 }
 
-fn token(outcome: &Outcome) -> u64 {
+fn token(outcome: &Outcome) -> FencingToken {
     match outcome {
         Outcome::Holds(lease) => lease.token,
         other => panic!("does not hold: {other:?}"),
@@ -202,30 +202,36 @@ fn token(outcome: &Outcome) -> u64 {
 #[test]
 fn a_group_founds_itself_grants_and_expires() {
     let mut world = World::new(3);
-    let first = token(&world.execute(1, acquire(10, false)));
-    assert!(first > 1_700_000_000 << 20);
+    let first = token(&world.execute(MemberId(1), acquire(10, false)));
+    assert!(first > FencingToken(1_700_000_000 << 20));
     assert!(matches!(
-        world.execute(2, acquire(11, false)),
+        world.execute(MemberId(2), acquire(11, false)),
         Outcome::Held(_)
     ));
     assert!(matches!(
-        world.execute(3, acquire(12, true)),
+        world.execute(MemberId(3), acquire(12, true)),
         Outcome::Queued(Session(12))
     ));
     for _ in 0..4 {
         world.pass(Duration::from_secs(1));
         assert!(matches!(
-            world.execute(2, renew(10, first)),
+            world.execute(MemberId(2), renew(10, first)),
             Outcome::Holds(_)
         ));
-        assert!(matches!(world.execute(3, renew(12, 0)), Outcome::Queued(_)));
+        assert!(matches!(
+            world.execute(MemberId(3), renew(12, FencingToken::UNSET)),
+            Outcome::Queued(_)
+        ));
     }
     world.pass(Duration::from_millis(1_500));
-    assert!(matches!(world.execute(3, renew(12, 0)), Outcome::Queued(_)));
+    assert!(matches!(
+        world.execute(MemberId(3), renew(12, FencingToken::UNSET)),
+        Outcome::Queued(_)
+    ));
     world.pass(Duration::from_millis(800));
     for replica in world.replicas.values() {
         let lease = replica.table().lease("e").expect("the next holds it");
-        assert_eq!((lease.session, lease.token), (Session(12), first + 1));
+        assert_eq!((lease.session, lease.token), (Session(12), first.next()));
     }
 }
 
@@ -236,7 +242,7 @@ fn an_idle_group_wakes_only_for_heartbeats_and_misses_no_deadline() {
     let turns = world.rest(Duration::from_secs(10));
     assert!(turns <= 101, "{turns} turns with ten heartbeats a second");
     assert_eq!(world.leader(), leader);
-    token(&world.execute(1, acquire(10, false)));
+    token(&world.execute(MemberId(1), acquire(10, false)));
     world.rest(Duration::from_millis(1_975));
     assert!(world.replicas[&leader].table().lease("e").is_some());
     world.rest(Duration::from_millis(50));
@@ -249,7 +255,7 @@ fn an_idle_group_wakes_only_for_heartbeats_and_misses_no_deadline() {
 #[test]
 fn a_partitioned_leader_is_replaced_and_catches_up_later() {
     let mut world = World::new(3);
-    let first = token(&world.execute(1, acquire(10, false)));
+    let first = token(&world.execute(MemberId(1), acquire(10, false)));
     let old = world.leader();
     world.cut = vec![old];
     world.pass(Duration::from_millis(1_500));
@@ -260,8 +266,14 @@ fn a_partitioned_leader_is_replaced_and_catches_up_later() {
     world.pass(Duration::from_millis(1_000));
     assert_eq!(world.replicas[&new].table().lease("e"), None);
     assert!(!world.replicas[&old].status().leads, "check-quorum");
-    let other = (1..=3).find(|id| ![old, new].contains(id)).expect("three");
-    assert_eq!(token(&world.execute(other, acquire(20, false))), first + 1);
+    let other = (1..=3)
+        .map(MemberId)
+        .find(|id| ![old, new].contains(id))
+        .expect("three");
+    assert_eq!(
+        token(&world.execute(other, acquire(20, false))),
+        first.next()
+    );
     world.cut.clear();
     world.pass(Duration::from_secs(1));
     assert_eq!(world.replicas[&old].table(), world.replicas[&new].table());
@@ -270,10 +282,10 @@ fn a_partitioned_leader_is_replaced_and_catches_up_later() {
 #[test]
 fn the_log_stays_short_and_a_restart_finds_everything() {
     let mut world = World::new(3);
-    let first = token(&world.execute(1, acquire(10, false)));
+    let first = token(&world.execute(MemberId(1), acquire(10, false)));
     for _ in 0..500 {
         assert!(matches!(
-            world.execute(2, renew(10, first)),
+            world.execute(MemberId(2), renew(10, first)),
             Outcome::Holds(_)
         ));
     }
@@ -285,45 +297,51 @@ fn the_log_stays_short_and_a_restart_finds_everything() {
         );
         assert!(world.disks[id].load().expect("loads").entries.len() <= 60);
     }
-    (1..=3).for_each(|id| world.start(id));
+    (1..=3).map(MemberId).for_each(|id| world.start(id));
     world.pass(Duration::from_secs(1));
     assert!(matches!(
-        world.execute(3, renew(10, first)),
+        world.execute(MemberId(3), renew(10, first)),
         Outcome::Holds(_)
     ));
-    assert_eq!(world.replicas[&1].table(), world.replicas[&2].table());
+    assert_eq!(
+        world.replicas[&MemberId(1)].table(),
+        world.replicas[&MemberId(2)].table()
+    );
 }
 
 #[test]
 fn a_wiped_disk_comes_back_as_a_new_member() {
     let mut world = World::new(3);
-    token(&world.execute(1, acquire(10, false)));
-    world.replicas.remove(&3);
+    token(&world.execute(MemberId(1), acquire(10, false)));
+    world.replicas.remove(&MemberId(3));
     world.pass(Duration::from_secs(4));
-    world.start(13);
+    world.start(MemberId(13));
     for _ in 0..30 {
         let join = Join {
-            id: 13,
-            name: options(13).name,
+            id: MemberId(13),
+            name: options(MemberId(13)).name,
             witness: false,
         };
         let now = world.now;
-        world
-            .replicas
-            .get_mut(&1)
-            .expect("runs")
-            .receive(now, 13, Frame::Join(join));
+        world.replicas.get_mut(&MemberId(1)).expect("runs").receive(
+            now,
+            MemberId(13),
+            Frame::Join(join),
+        );
         world.pass(Duration::from_millis(500));
     }
     let status = world.replicas[&world.leader()].status();
-    assert_eq!(status.voters, [1, 2, 13]);
+    assert_eq!(status.voters, [1, 2, 13].map(MemberId));
     assert_eq!(
         status.members.keys().copied().collect::<Vec<_>>(),
-        [1, 2, 13]
+        [1, 2, 13].map(MemberId)
     );
-    assert_eq!(world.replicas[&13].table(), world.replicas[&1].table());
+    assert_eq!(
+        world.replicas[&MemberId(13)].table(),
+        world.replicas[&MemberId(1)].table()
+    );
     assert!(matches!(
-        world.execute(13, acquire(30, false)),
+        world.execute(MemberId(13), acquire(30, false)),
         Outcome::Holds(_) | Outcome::Held(_)
     ));
 }
@@ -332,14 +350,17 @@ fn a_wiped_disk_comes_back_as_a_new_member() {
 fn a_resignation_succeeds_although_its_response_was_lost() {
     let mut world = World::new(3);
     let leader = world.leader();
-    let other = (1..=3).find(|id| *id != leader).expect("three");
+    let other = (1..=3)
+        .map(MemberId)
+        .find(|id| *id != leader)
+        .expect("three");
     token(&world.execute(other, acquire(10, false)));
     let now = world.now;
     let session = Session(10);
     let resign = Command::Resign {
         election: "e".into(),
         session,
-        token: 0,
+        token: FencingToken::UNSET,
         successor: None,
     };
     let replica = world.replicas.get_mut(&other).expect("runs");
@@ -374,7 +395,7 @@ fn a_resignation_succeeds_although_its_response_was_lost() {
 #[test]
 fn reads_wait_for_a_majority() {
     let mut world = World::new(3);
-    for id in 1..=3 {
+    for id in (1..=3).map(MemberId) {
         let now = world.now;
         let request = world.replicas.get_mut(&id).expect("runs").read(now);
         world.settle();

@@ -7,14 +7,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::clock::MS;
+use super::clock::{MS, SimTime, nanos};
 use super::history::Attempt;
-use super::invariants::nanos;
 use super::trace::TraceEvent;
 use super::transfer::Transfer;
 use super::{Event, World};
-use crate::Boottime;
 use crate::election::{Acquire, Command, Lease, Outcome, Session};
+use crate::{Boottime, FencingToken};
 
 /// An application that wants to lead an election.
 #[derive(Debug)]
@@ -28,7 +27,7 @@ pub(super) struct Client {
     sessions: Vec<Session>,
     request: Option<Acquire>,
     tries: u32,
-    pub(super) token: u64,
+    pub(super) token: FencingToken,
     /// The session that was last renewed, and when the renewal was sent. Other sessions are not renewed
     /// by that.
     last_renewal: Option<(Session, Boottime)>,
@@ -39,7 +38,7 @@ pub(super) struct Client {
     /// Timers with an earlier generation are ignored.
     generation: u64,
     /// The application is paused until this time.
-    pub(super) paused_until: u64,
+    pub(super) paused_until: SimTime,
 }
 
 /// The state of a client.
@@ -65,12 +64,12 @@ impl Client {
             sessions: Vec::new(),
             request: None,
             tries: 0,
-            token: 0,
+            token: FencingToken::UNSET,
             last_renewal: None,
             deadline: Boottime::default(),
             transfer: None,
             generation: 0,
-            paused_until: 0,
+            paused_until: SimTime::START,
         }
     }
 
@@ -124,7 +123,8 @@ impl World {
         self.schedule(after, Event::Act { client, generation });
     }
 
-    fn wake_within(&mut self, client: usize, low_ms: u64, high_ms: u64) {
+    fn wake_within(&mut self, client: usize, low: Duration, high: Duration) {
+        let [low_ms, high_ms] = [low, high].map(|limit| nanos(limit) / nanos(MS));
         let after = Duration::from_millis(self.rng.between(low_ms, high_ms));
         self.wake_after(client, after);
     }
@@ -141,7 +141,7 @@ impl World {
                 if !self.have_faults_ended && self.rng.permille(60) {
                     return self.abandon(client);
                 }
-                self.renew(client, 0);
+                self.renew(client, FencingToken::UNSET);
             }
             State::Holding => {
                 let is_expired = !self.clients[client].is_valid(self.local(client));
@@ -178,7 +178,7 @@ impl World {
         candidate.sessions.push(session);
         candidate.request = Some(request.clone());
         self.send_request(client, session, Command::Acquire(request));
-        self.wake_within(client, 200, 1_500);
+        self.wake_within(client, 200 * MS, 1_500 * MS);
     }
 
     /// Repeats a request that got no response, which must do no harm.
@@ -196,10 +196,10 @@ impl World {
             self.clients[client].request = Some(request.clone());
         }
         self.send_request(client, request.session, Command::Acquire(request));
-        self.wake_within(client, 200, 1_500);
+        self.wake_within(client, 200 * MS, 1_500 * MS);
     }
 
-    fn renew(&mut self, client: usize, token: u64) {
+    fn renew(&mut self, client: usize, token: FencingToken) {
         let candidate = &self.clients[client];
         let (Some(request), Some(session)) = (&candidate.request, candidate.session()) else {
             return;
@@ -237,12 +237,12 @@ impl World {
                 Command::Resign {
                     election,
                     session,
-                    token: 0,
+                    token: FencingToken::UNSET,
                     successor,
                 },
             );
         }
-        self.wake_within(client, 20, 1_500);
+        self.wake_within(client, 20 * MS, 1_500 * MS);
     }
 
     /// Ends an application. With `is_noticed`, its sidecar notices that and resigns.
@@ -251,7 +251,7 @@ impl World {
             self.abandon(client);
         }
         self.clients[client].forget(State::Dead);
-        self.wake_within(client, 500, 4_000);
+        self.wake_within(client, 500 * MS, 4_000 * MS);
     }
 
     pub(super) fn send_request(&mut self, client: usize, session: Session, command: Command) {
@@ -281,7 +281,7 @@ impl World {
             done: None,
             dropped: false,
         });
-        let delay = self.rng.between(MS / 100, MS / 2);
+        let delay = self.rng.duration(MS / 100, MS / 2);
         self.schedule(delay, Event::Request { node, attempt });
     }
 
@@ -295,11 +295,11 @@ impl World {
         } = self.history.attempts[attempt];
         let (what, token) = match outcome {
             Outcome::Done => ("done", 0),
-            Outcome::Holds(lease) => ("holds", lease.token),
+            Outcome::Holds(lease) => ("holds", lease.token.0),
             Outcome::Queued(_) => ("queued", 0),
-            Outcome::Held(lease) => ("held", lease.token),
-            Outcome::Duplicate(lease) => ("duplicate", lease.token),
-            Outcome::Gone(lease) => ("gone", lease.as_ref().map_or(0, |lease| lease.token)),
+            Outcome::Held(lease) => ("held", lease.token.0),
+            Outcome::Duplicate(lease) => ("duplicate", lease.token.0),
+            Outcome::Gone(lease) => ("gone", lease.as_ref().map_or(0, |lease| lease.token.0)),
             Outcome::Full => ("full", 0),
         };
         self.trace.note(
@@ -324,7 +324,7 @@ impl World {
             Outcome::Queued(queued) => self.stay_in_queue(client, *queued, since),
             Outcome::Held(_) | Outcome::Duplicate(_) | Outcome::Full => {
                 self.clients[client].forget(State::Idle);
-                self.wake_within(client, 50, 1_000);
+                self.wake_within(client, 50 * MS, 1_000 * MS);
             }
             Outcome::Gone(_) => self.abandon(client),
             Outcome::Done => {}
@@ -405,7 +405,7 @@ impl World {
             self.now,
             TraceEvent::Valid {
                 client,
-                token,
+                token: token.0,
                 micros,
             },
         );

@@ -1,11 +1,13 @@
 //! Causes faults during a simulation, and repairs all of them at the end.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::clock::{MS, SECOND};
+use super::clock::{MS, SECOND, nanos};
 use super::node::{CrashPoint, Input};
 use super::trace::TraceEvent;
 use super::{Event, World};
+use crate::MemberId;
 use crate::store::MemoryStore;
 use crate::wire::{Frame, Join};
 
@@ -34,7 +36,7 @@ impl World {
             14 => self.wipe(node),
             _ => self.add_node(),
         }
-        let pause = self.rng.between(100 * MS, 2 * SECOND);
+        let pause = self.rng.duration(100 * MS, 2 * SECOND);
         self.schedule(pause, Event::Fault);
     }
 
@@ -82,7 +84,7 @@ impl World {
             }
         }
         if self.rng.permille(700) {
-            let after = self.rng.between(500 * MS, 5 * SECOND);
+            let after = self.rng.duration(500 * MS, 5 * SECOND);
             self.schedule(after, Event::Heal);
         }
     }
@@ -101,8 +103,8 @@ impl World {
 
     fn late(&mut self) {
         self.network.late = [0, 50, 300][self.rng.index(3)];
-        self.network.late_max = self.rng.between(10 * MS, 1_500 * MS);
-        self.note_fault("late", 0, self.network.late_max);
+        self.network.late_max = self.rng.duration(10 * MS, 1_500 * MS);
+        self.note_fault("late", 0, nanos(self.network.late_max));
     }
 
     fn crash(&mut self, node: usize) {
@@ -122,7 +124,7 @@ impl World {
             machine.clock.boot(self.now, &mut self.rng);
             self.applications_of(node, |world, client| world.kill_client(client, false));
         }
-        let down = self.rng.between(50 * MS, 5 * SECOND);
+        let down = self.rng.duration(50 * MS, 5 * SECOND);
         self.schedule(down, Event::Start { node });
     }
 
@@ -142,8 +144,8 @@ impl World {
 
     /// Pauses a sidecar, with or without its application.
     fn pause_node(&mut self, node: usize) {
-        let until = self.now + self.rng.between(100 * MS, 6 * SECOND);
-        self.note_fault("pause", node, until);
+        let until = self.now + self.rng.duration(100 * MS, 6 * SECOND);
+        self.note_fault("pause", node, until.as_nanos());
         self.nodes[node].paused_until = until;
         self.schedule(until - self.now, Event::Resume { node });
         if self.rng.permille(500) {
@@ -155,8 +157,8 @@ impl World {
 
     fn pause_application(&mut self) {
         let client = self.rng.index(self.clients.len());
-        let until = self.now + self.rng.between(100 * MS, 6 * SECOND);
-        self.note_fault("pause of an application", client, until);
+        let until = self.now + self.rng.duration(100 * MS, 6 * SECOND);
+        self.note_fault("pause of an application", client, until.as_nanos());
         self.clients[client].paused_until = until;
     }
 
@@ -169,7 +171,7 @@ impl World {
 
     fn slow_disk(&mut self, node: usize) {
         let save_max = [MS, 20 * MS, 300 * MS, 3 * SECOND][self.rng.index(4)];
-        self.note_fault("slow disk", node, save_max);
+        self.note_fault("slow disk", node, nanos(save_max));
         self.nodes[node].save_max = save_max;
     }
 
@@ -193,7 +195,7 @@ impl World {
             machine.crash_point = None;
             if machine.paused_until > self.now {
                 machine.paused_until = self.now;
-                self.schedule(0, Event::Resume { node });
+                self.schedule(Duration::ZERO, Event::Resume { node });
             }
             self.start(node);
         }
@@ -234,21 +236,21 @@ impl World {
         if !self.can_lose_a_disk() {
             return;
         }
-        self.note_fault("wipe", node, self.nodes[node].id);
+        self.note_fault("wipe", node, self.nodes[node].id.0);
         self.summary.wiped += 1;
         self.nodes[node].stop();
         self.nodes[node].store = MemoryStore::default();
         let id = self.rng.number() | 1;
         self.places.remove(&self.nodes[node].id);
-        self.places.insert(id, node);
-        self.nodes[node].id = id;
-        let down = self.rng.between(50 * MS, 3 * SECOND);
+        self.places.insert(MemberId(id), node);
+        self.nodes[node].id = MemberId(id);
+        let down = self.rng.duration(50 * MS, 3 * SECOND);
         self.schedule(down, Event::Start { node });
     }
 
     /// Whether the group can lose a disk: all nodes run, and each one has the vote that it should have.
     fn can_lose_a_disk(&self) -> bool {
-        let ids: Vec<u64> = self.nodes.iter().map(|node| node.id).collect();
+        let ids: Vec<MemberId> = self.nodes.iter().map(|node| node.id).collect();
         let is_healthy_voter = |node: &super::node::Node| {
             node.replica.as_ref().is_some_and(|replica| {
                 let status = replica.status();
@@ -282,7 +284,7 @@ impl World {
         let receiver = self.rng.index(self.nodes.len());
         let removed_node = self.rng.index(self.nodes.len());
         if self.can_lose_a_disk() {
-            self.note_fault("removal", removed_node, self.nodes[removed_node].id);
+            self.note_fault("removal", removed_node, self.nodes[removed_node].id.0);
             let name = Arc::clone(&self.nodes[removed_node].name);
             self.input(receiver, Input::Remove(name));
         }

@@ -8,16 +8,17 @@
 //! it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 
-use super::clock::DRIFT_PPM_MAX;
+use super::clock::{DRIFT_PPM_MAX, SimTime, nanos};
 use super::linearizability::{Call, Model, Refusal, check};
-use crate::Boottime;
 use crate::election::{Command, Outcome, Session};
+use crate::{Boottime, FencingToken};
 
 /// A session with its token.
-pub(super) type Holder = (Session, u64);
+pub(super) type Holder = (Session, FencingToken);
 
 /// A command that a client sent.
 #[derive(Clone, Debug)]
@@ -26,11 +27,11 @@ pub(super) struct Attempt {
     pub(super) election: usize,
     pub(super) session: Session,
     pub(super) command: Command,
-    pub(super) sent: u64,
+    pub(super) sent: SimTime,
     /// The same time on the clock of the client's machine.
     pub(super) sent_local: Boottime,
     /// When the member that got the request knew the result, and the result.
-    pub(super) done: Option<(u64, Outcome)>,
+    pub(super) done: Option<(SimTime, Outcome)>,
     /// Whether the member reported that the command was not and will not be carried out.
     pub(super) dropped: bool,
 }
@@ -39,26 +40,25 @@ pub(super) struct Attempt {
 #[derive(Clone, Debug)]
 pub(super) struct Read {
     pub(super) election: usize,
-    pub(super) sent: u64,
-    pub(super) done: Option<(u64, Option<Holder>)>,
+    pub(super) sent: SimTime,
+    pub(super) done: Option<(SimTime, Option<Holder>)>,
 }
 
 /// A granted lease, as the replicas show it.
 #[derive(Clone, Debug)]
 pub(super) struct GrantedLease {
     pub(super) election: usize,
-    pub(super) token: u64,
-    /// Time to live in nanoseconds.
-    pub(super) ttl: u64,
+    pub(super) token: FencingToken,
+    pub(super) ttl: Duration,
     /// When the first replica applied the lease.
-    pub(super) seen: u64,
+    pub(super) seen: SimTime,
 }
 
 /// A lease, with the earliest and the latest times at which it may have begun and ended.
 struct Lease {
     holder: Holder,
-    begins: (u64, u64),
-    ends: (u64, u64),
+    begins: (SimTime, SimTime),
+    ends: (SimTime, SimTime),
 }
 
 /// A change of an election, or an observation of it.
@@ -134,8 +134,8 @@ impl History {
             };
             calls.push(Call {
                 operation,
-                invoked: sent,
-                returned: Some(at),
+                invoked: sent.as_nanos(),
+                returned: Some(at.as_nanos()),
             });
         }
         calls.extend(changes(&mut leases)?);
@@ -171,8 +171,9 @@ impl History {
             .unwrap_or(first)
             .max(first);
         let fastest_rate = 1_000_000 + DRIFT_PPM_MAX;
-        let shortest_ttl = granted_lease.ttl * 1_000_000 / fastest_rate;
-        let mut ends = (last_renewal + shortest_ttl, u64::MAX);
+        let shortest_ttl =
+            Duration::from_nanos(nanos(granted_lease.ttl) * 1_000_000 / fastest_rate);
+        let mut ends = (last_renewal + shortest_ttl, SimTime::MAX);
         for resignation in own_attempts().filter(|it| matches!(it.command, Command::Resign { .. }))
         {
             ends.0 = ends.0.min(resignation.sent);
@@ -188,7 +189,10 @@ impl History {
     }
 
     /// The observations of an election, each with its first and last possible time.
-    fn observations(&self, election: usize) -> impl Iterator<Item = (u64, u64, Observation)> {
+    fn observations(
+        &self,
+        election: usize,
+    ) -> impl Iterator<Item = (SimTime, SimTime, Observation)> {
         let reads = self
             .reads
             .iter()
@@ -227,7 +231,7 @@ enum Observation {
 /// Lists the beginnings and ends of leases. The limits of each one are narrowed by those of its
 /// neighbours.
 fn changes(leases: &mut [Lease]) -> anyhow::Result<Vec<Call<Operation>>> {
-    let mut first = 0;
+    let mut first = SimTime::START;
     for at in leases
         .iter_mut()
         .flat_map(|it| [&mut it.begins.0, &mut it.ends.0])
@@ -235,7 +239,7 @@ fn changes(leases: &mut [Lease]) -> anyhow::Result<Vec<Call<Operation>>> {
         first = first.max(*at);
         *at = first;
     }
-    let mut last = u64::MAX;
+    let mut last = SimTime::MAX;
     for at in leases
         .iter_mut()
         .rev()
@@ -253,12 +257,12 @@ fn changes(leases: &mut [Lease]) -> anyhow::Result<Vec<Call<Operation>>> {
         if first > last {
             let holder = leases[number / 2].holder;
             let what = ["begins", "ends"][number % 2];
-            bail!("not linearizable: {holder:?} {what} after {first}, before {last}");
+            bail!("not linearizable: {holder:?} {what} after {first:?}, before {last:?}");
         }
         calls.push(Call {
             operation: Operation::Change(number),
-            invoked: first,
-            returned: (last < u64::MAX).then_some(last),
+            invoked: first.as_nanos(),
+            returned: (last < SimTime::MAX).then_some(last.as_nanos()),
         });
     }
     Ok(calls)

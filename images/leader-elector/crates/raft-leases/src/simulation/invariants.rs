@@ -3,13 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 
+use super::clock::SimTime;
 use super::history::{GrantedLease, Holder};
 use crate::election::{Lease, Session, Table};
 use crate::replica::Status;
+use crate::{FencingToken, MemberId};
 
 /// Everything that the replicas have shown so far.
 #[derive(Debug, Default)]
@@ -17,15 +18,15 @@ pub(super) struct InvariantChecker {
     /// The lease of an election at each version, after the whole log entry.
     leases: BTreeMap<(usize, u64), Option<Holder>>,
     /// The lowest and the highest token of each log entry.
-    tokens: BTreeMap<u64, (u64, u64)>,
+    tokens: BTreeMap<u64, (FencingToken, FencingToken)>,
     /// The session to which each token belongs.
-    owners: BTreeMap<u64, Session>,
+    owners: BTreeMap<FencingToken, Session>,
     /// The hash of the table at each log index.
     tables: HashMap<u64, u64>,
     /// The voters at each log index.
-    voters: HashMap<u64, BTreeSet<u64>>,
+    voters: HashMap<u64, BTreeSet<MemberId>>,
     /// The Raft leader of each term.
-    leaders: HashMap<u64, u64>,
+    leaders: HashMap<u64, MemberId>,
 }
 
 // === impl InvariantChecker ===
@@ -34,7 +35,7 @@ impl InvariantChecker {
     /// Checks a granted lease. Returns it when it is seen for the first time.
     pub(super) fn grant(
         &mut self,
-        now: u64,
+        now: SimTime,
         election: usize,
         version: u64,
         lease: &Lease,
@@ -58,11 +59,10 @@ impl InvariantChecker {
                 self.tokens
             );
         }
-        let ttl = nanos(lease.ttl);
         Ok(Some(GrantedLease {
             election,
             token,
-            ttl,
+            ttl: lease.ttl,
             seen: now,
         }))
     }
@@ -84,11 +84,11 @@ impl InvariantChecker {
     }
 
     /// Checks that a member belongs to the same group as all others.
-    pub(super) fn check_group(&mut self, id: u64, status: &Status) -> anyhow::Result<()> {
+    pub(super) fn check_group(&mut self, id: MemberId, status: &Status) -> anyhow::Result<()> {
         if status.leads && *self.leaders.entry(status.term).or_insert(id) != id {
             bail!("two groups: term {} has two leaders", status.term);
         }
-        let voters: BTreeSet<u64> = status.voters.iter().copied().collect();
+        let voters: BTreeSet<MemberId> = status.voters.iter().copied().collect();
         let known = self
             .voters
             .entry(status.applied)
@@ -111,13 +111,12 @@ impl InvariantChecker {
     }
 
     /// The lowest and the highest token of the simulation.
-    pub(super) fn tokens(&self) -> (u64, u64) {
+    pub(super) fn tokens(&self) -> (FencingToken, FencingToken) {
         let first = self.owners.keys().next().copied();
         let last = self.owners.keys().next_back().copied();
-        (first.unwrap_or(0), last.unwrap_or(0))
+        (
+            first.unwrap_or(FencingToken::UNSET),
+            last.unwrap_or(FencingToken::UNSET),
+        )
     }
-}
-
-pub(super) fn nanos(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -1,6 +1,7 @@
 //! A simulated network that delays, repeats, reorders and loses messages.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::clock::MS;
 use super::rng::Rng;
@@ -17,7 +18,7 @@ pub(super) struct Network {
     /// Frames that are delayed and arrive out of order, out of a thousand.
     pub(super) late: u64,
     /// Longest delay of such a frame.
-    pub(super) late_max: u64,
+    pub(super) late_max: Duration,
 }
 
 impl Default for Network {
@@ -36,7 +37,7 @@ impl Default for Network {
 
 impl Network {
     /// Returns the delays after which a frame arrives: one, two or none.
-    pub(super) fn delays(&self, from: usize, to: usize, rng: &mut Rng) -> [Option<u64>; 2] {
+    pub(super) fn delays(&self, from: usize, to: usize, rng: &mut Rng) -> [Option<Duration>; 2] {
         if self.cut.contains(&(from, to)) || rng.permille(self.loss) {
             return [None, None];
         }
@@ -44,11 +45,11 @@ impl Network {
         [Some(self.delay(rng)), is_repeated.then(|| self.delay(rng))]
     }
 
-    fn delay(&self, rng: &mut Rng) -> u64 {
+    fn delay(&self, rng: &mut Rng) -> Duration {
         if rng.permille(self.late) {
-            rng.between(MS, self.late_max.max(2 * MS))
+            rng.duration(MS, self.late_max.max(2 * MS))
         } else {
-            rng.between(MS / 10, 2 * MS)
+            rng.duration(MS / 10, 2 * MS)
         }
     }
 }

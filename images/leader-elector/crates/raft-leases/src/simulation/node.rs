@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::clock::{Clock, MS};
+use super::clock::{Clock, MS, SimTime};
 use super::history::Holder;
 use super::pods::{Pod, PodChanges};
 use super::trace::TraceEvent;
 use super::{Event, World};
-use crate::Boottime;
 use crate::replica::Replica;
 use crate::store::{MemoryStore, Store};
 use crate::wire::{Frame, RequestNumber};
+use crate::{Boottime, MemberId};
 
 /// Pause between two requests to join the group.
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
@@ -27,7 +27,7 @@ pub(super) struct ElectionView {
 
 /// A machine.
 pub(super) struct Node {
-    pub(super) id: u64,
+    pub(super) id: MemberId,
     pub(super) name: Arc<str>,
     pub(super) clock: Clock,
     pub(super) store: MemoryStore,
@@ -39,13 +39,13 @@ pub(super) struct Node {
     /// Inputs that have arrived while the node could not handle them.
     inbox: Vec<Input>,
     /// When the next turn is due without further inputs.
-    next_turn: u64,
+    next_turn: SimTime,
     /// `None` if no write is in progress. Otherwise, whether the write has ended.
     saving: Option<bool>,
     /// The process is paused until this time.
-    pub(super) paused_until: u64,
+    pub(super) paused_until: SimTime,
     /// Duration of the slowest write.
-    pub(super) save_max: u64,
+    pub(super) save_max: Duration,
     /// Set if the process will crash during its next write.
     pub(super) crash_point: Option<CrashPoint>,
     /// The purpose of each request of this process.
@@ -69,7 +69,7 @@ pub(super) enum CrashPoint {
 /// An input of a node.
 #[derive(Debug)]
 pub(super) enum Input {
-    Frame(u64, Frame),
+    Frame(MemberId, Frame),
     Request(usize),
     Read(usize),
     Remove(Arc<str>),
@@ -85,7 +85,7 @@ pub(super) enum RequestSource {
 // === impl Node ===
 
 impl Node {
-    pub(super) fn new(id: u64, name: Arc<str>, clock: Clock, elections: usize) -> Self {
+    pub(super) fn new(id: MemberId, name: Arc<str>, clock: Clock, elections: usize) -> Self {
         Self {
             id,
             name,
@@ -95,9 +95,9 @@ impl Node {
             replica: None,
             epoch: 0,
             inbox: Vec::new(),
-            next_turn: 0,
+            next_turn: SimTime::START,
             saving: None,
-            paused_until: 0,
+            paused_until: SimTime::START,
             save_max: MS,
             crash_point: None,
             pending: BTreeMap::new(),
@@ -113,12 +113,12 @@ impl Node {
         self.epoch += 1;
         self.inbox.clear();
         self.pending.clear();
-        self.next_turn = 0;
+        self.next_turn = SimTime::START;
         // The clock may start again at zero.
         self.last_join = Boottime::default();
         self.saving = None;
         self.crash_point = None;
-        self.paused_until = 0;
+        self.paused_until = SimTime::START;
     }
 }
 
@@ -143,7 +143,7 @@ impl World {
             TraceEvent::Fault {
                 what: "start",
                 node,
-                value: options.id,
+                value: options.id.0,
             },
         );
         let mut replica = match Replica::new(options, &self.group, saved_state, local) {
@@ -167,7 +167,7 @@ impl World {
         }
         machine.replica = Some(replica);
         let epoch = machine.epoch;
-        self.schedule(0, Event::Tick { node, epoch });
+        self.schedule(Duration::ZERO, Event::Tick { node, epoch });
     }
 
     /// Passes an input to a node.
@@ -270,7 +270,7 @@ impl World {
         let rest = machine
             .clock
             .simulated_duration(replica.idle(machine.clock.time_at(self.now)))
-            + 1;
+            + Duration::from_nanos(1);
         machine.next_turn = self.now + rest;
         let epoch = machine.epoch;
         self.schedule(rest, Event::Tick { node, epoch });
@@ -328,7 +328,7 @@ impl World {
                 machine.saving = Some(false);
                 let epoch = machine.epoch;
                 let save_max = machine.save_max;
-                let delay = self.rng.between(MS / 20, save_max);
+                let delay = self.rng.duration(MS / 20, save_max);
                 self.schedule(delay, Event::WriteEnded { node, epoch });
                 return false;
             }
@@ -352,7 +352,7 @@ impl World {
         self.nodes[node].replica.is_some()
     }
 
-    pub(super) fn send(&mut self, node: usize, frames: Vec<(u64, Frame)>) {
+    pub(super) fn send(&mut self, node: usize, frames: Vec<(MemberId, Frame)>) {
         for (id, frame) in frames {
             let Some(&to) = self.places.get(&id) else {
                 continue;

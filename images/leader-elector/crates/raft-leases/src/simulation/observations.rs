@@ -44,8 +44,8 @@ impl World {
             .as_ref()
             .map(|lease| (lease.session, lease.token));
         let version = change.version;
-        let token = held.map_or(0, |held| held.1);
-        if token > change.token {
+        let token = held.map_or(0, |held| held.1.0);
+        if token > change.token.0 {
             bail!("a change forgets the highest token: {change:?}");
         }
         self.trace.note(
@@ -129,7 +129,7 @@ impl World {
             (RequestSource::Attempt(attempt), Completed::Command { outcome, .. }) => {
                 self.history.attempts[attempt].done = Some((self.now, outcome.clone()));
                 self.summary.commands += 1;
-                let delay = self.rng.between(MS / 100, MS / 2);
+                let delay = self.rng.duration(MS / 100, MS / 2);
                 self.schedule(delay, Event::Response { attempt, outcome });
             }
             (RequestSource::Attempt(attempt), Completed::Dropped { .. }) => {
@@ -139,7 +139,7 @@ impl World {
             (RequestSource::Read(read), Completed::Read { .. }) => {
                 let election = self.history.reads[read].election;
                 let held = self.nodes[node].views[election].holder;
-                let token = held.map_or(0, |held| held.1);
+                let token = held.map_or(0, |held| held.1.0);
                 self.trace.note(
                     self.now,
                     TraceEvent::Read {

@@ -1,20 +1,22 @@
 //! Simulates Kubernetes, which rolls out, scales and evicts the pods of a group that follows its pods.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
-use super::clock::{MS, SECOND};
+use super::clock::{MS, SECOND, SimTime};
 use super::{Event, World};
 use crate::pods::Pods;
 use crate::store::Store;
+use crate::{FencingToken, MemberId};
 
 /// No rollout of a Deployment begins when so many pods have existed.
 const NODES_MAX: usize = 9;
 /// Longest time for which a stopping member waits until the group has taken over its vote.
-const HANDOVER_WAIT_MAX: u64 = 15 * SECOND;
+const HANDOVER_WAIT_MAX: Duration = Duration::from_secs(15);
 /// The shortest lease that the election timeout of the simulation allows.
-const GAP_MAX: u64 = 2 * SECOND;
+const GAP_MAX: Duration = Duration::from_secs(2);
 /// Without faults, a pod becomes ready or ends within this time.
-const STEP_TIME_MAX: u64 = 20 * SECOND;
+const STEP_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Whether and how pods are changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,9 +37,9 @@ pub enum PodChanges {
 pub(super) enum Pod {
     Running,
     /// The member has announced its stop at this time.
-    Stopping(u64),
+    Stopping(SimTime),
     /// The pod has ended at this time.
-    Deleted(u64),
+    Deleted(SimTime),
 }
 
 /// The work of Kubernetes.
@@ -45,11 +47,11 @@ pub(super) enum Pod {
 pub(super) struct Controller {
     steps: VecDeque<Step>,
     /// When the last step was done.
-    last_step: u64,
+    last_step: SimTime,
     /// How long DNS lists a pod that has ended. `None` if DNS lists no pod at all.
-    dns_lag: Option<u64>,
+    dns_lag: Option<Duration>,
     /// When the group last had a leader with a majority.
-    last_leader: Option<u64>,
+    last_leader: Option<SimTime>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -131,7 +133,12 @@ impl World {
     fn plan(&mut self) {
         use Step::{AwaitEnd, AwaitReady, Create, Restore, Stop};
 
-        let lags = [Some(0), Some(30 * SECOND), Some(u64::MAX), None];
+        let lags = [
+            Some(Duration::ZERO),
+            Some(30 * SECOND),
+            Some(Duration::MAX),
+            None,
+        ];
         self.controller.dns_lag = lags[self.rng.index(lags.len())];
         let nodes = 0..self.nodes.len();
         let running: Vec<usize> = nodes
@@ -250,7 +257,9 @@ impl World {
         let has_its_place = machine.replica.as_ref().is_some_and(|replica| {
             let status = replica.status();
             let awaited_vote = self.pods_seen_by(node).awaited_vote(machine.id, &status, 5);
-            status.leader != 0 && status.members.contains_key(&machine.id) && awaited_vote.is_none()
+            status.leader != MemberId::NONE
+                && status.members.contains_key(&machine.id)
+                && awaited_vote.is_none()
         });
         has_its_place || machine.pod != Pod::Running
     }
@@ -285,7 +294,11 @@ impl World {
         if other_voters.is_empty() || !other_voters.iter().all(|id| unlisted.contains(id)) {
             return;
         }
-        if machine.store.save(&replica.recovered_state(0)).is_ok() {
+        if machine
+            .store
+            .save(&replica.recovered_state(FencingToken::UNSET))
+            .is_ok()
+        {
             machine.stop();
             self.start(node);
         }

@@ -1,10 +1,9 @@
 //! Checks that the group recovers after the last fault.
 
-use std::time::Duration;
-
 use super::clock::SECOND;
 use super::pods::{Pod, PodChanges};
 use super::{Event, RECOVERY_TIME_MAX, World};
+use crate::MemberId;
 
 // === impl World: coming to rest ===
 
@@ -17,7 +16,7 @@ impl World {
         }
         match self.missing_recovery() {
             None => self.done = true,
-            Some(_) if Duration::from_nanos(self.now - self.faults_end) < RECOVERY_TIME_MAX => {
+            Some(_) if self.now - self.faults_end < RECOVERY_TIME_MAX => {
                 self.schedule(SECOND / 2, Event::CheckRecovery);
             }
             Some(text) => {
@@ -40,7 +39,7 @@ impl World {
                 return Some(format!("{number} is down"));
             };
             let status = replica.status();
-            if status.leader == 0 {
+            if status.leader == MemberId::NONE {
                 return Some(format!("node {number} knows no leader: {status:?}"));
             }
             if node.views != first.views || node.watched != first.views {
@@ -49,9 +48,9 @@ impl World {
                     node.views, node.watched, first.views
                 ));
             }
-            let mut expected: Vec<u64> = nodes.iter().map(|(_, machine)| machine.id).collect();
+            let mut expected: Vec<MemberId> = nodes.iter().map(|(_, machine)| machine.id).collect();
             expected.sort_unstable();
-            let mut members: Vec<u64> = status.members.keys().copied().collect();
+            let mut members: Vec<MemberId> = status.members.keys().copied().collect();
             if self.setup.pods == PodChanges::Graceful {
                 // DNS may list deleted pods forever. They stay members then, but must not vote.
                 members.retain(|id| expected.contains(id) || status.voters.contains(id));

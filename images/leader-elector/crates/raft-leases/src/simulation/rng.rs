@@ -1,5 +1,8 @@
 //! Random numbers of a simulation. All of them come from one seed.
 
+use std::time::Duration;
+
+use super::clock::nanos;
 use crate::replica::SplitMix64;
 
 /// A source of random numbers.
@@ -24,6 +27,11 @@ impl Rng {
     /// A number from `low` to before `high`.
     pub(super) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low))
+    }
+
+    /// A duration from `low` to before `high`.
+    pub(super) fn duration(&mut self, low: Duration, high: Duration) -> Duration {
+        Duration::from_nanos(self.between(nanos(low), nanos(high)))
     }
 
     /// True this many times in a thousand.

@@ -6,6 +6,7 @@
 use testing::rng::amount;
 
 use super::{PodChanges, Setup, Summary, Transfers, run};
+use crate::FencingToken;
 use crate::election::TableBugs;
 use crate::replica::InjectedBugs;
 
@@ -61,7 +62,7 @@ fn add(total: &mut Summary, one: Summary) {
     total.faults += one.faults;
     total.wiped += one.wiped;
     total.stopped_pods += one.stopped_pods;
-    total.millis += one.millis;
+    total.duration += one.duration;
 }
 
 #[test]
@@ -160,7 +161,7 @@ fn a_seed_replays_exactly() {
 fn a_new_group_issues_higher_tokens_than_the_lost_group() {
     for seed in 1..amount(4, 20) {
         let old = run(seed, Setup::of(3)).expect("keeps every promise");
-        let wall_seconds = Setup::of(3).wall_seconds + old.millis.div_ceil(1_000);
+        let wall_seconds = Setup::of(3).wall_seconds + old.duration.as_secs() + 1;
         let new = run(
             seed + 100,
             Setup {
@@ -173,7 +174,7 @@ fn a_new_group_issues_higher_tokens_than_the_lost_group() {
             new.token_first > old.token_last,
             "seed {seed}: {old:?}, then {new:?}"
         );
-        assert!(new.token_last < 1 << 53, "exact in JSON");
+        assert!(new.token_last < FencingToken(1 << 53), "exact in JSON");
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use super::clock::MS;
+use super::clock::{MS, SimTime, nanos};
 
 /// Number of events that are kept for the report of a failure.
 const TAIL_MAX: usize = 400;
@@ -89,7 +89,7 @@ pub(super) enum TraceEvent {
 #[derive(Debug, Default)]
 pub(super) struct Trace {
     hasher: DefaultHasher,
-    tail: VecDeque<(u64, TraceEvent)>,
+    tail: VecDeque<(SimTime, TraceEvent)>,
     /// Whether all events are kept.
     whole: bool,
 }
@@ -104,8 +104,8 @@ impl Trace {
         }
     }
 
-    pub(super) fn note(&mut self, now: u64, note: TraceEvent) {
-        (now, &note).hash(&mut self.hasher);
+    pub(super) fn note(&mut self, now: SimTime, note: TraceEvent) {
+        (now.as_nanos(), &note).hash(&mut self.hasher);
         if !self.whole && self.tail.len() == TAIL_MAX {
             self.tail.pop_front();
         }
@@ -118,8 +118,13 @@ impl Trace {
 
     /// The last events, one in each line.
     pub(super) fn text(&self) -> String {
-        let line = |(now, note): &(u64, TraceEvent)| {
-            format!("{:>6}.{:06} ms {note:?}\n", now / MS, now % MS)
+        let line = |(now, note): &(SimTime, TraceEvent)| {
+            let now = now.as_nanos();
+            format!(
+                "{:>6}.{:06} ms {note:?}\n",
+                now / nanos(MS),
+                now % nanos(MS)
+            )
         };
         self.tail.iter().map(line).collect()
     }

@@ -41,7 +41,7 @@ impl World {
         if self.have_faults_ended {
             return;
         }
-        let pause = self.rng.between(50 * MS, 800 * MS);
+        let pause = self.rng.duration(50 * MS, 800 * MS);
         self.schedule(pause, Event::RequestTransfer);
 
         let leaders: Vec<usize> = (0..self.clients.len())
@@ -78,8 +78,13 @@ impl World {
             Transfers::AtOnce => Duration::ZERO,
             _ => holder.deadline.since(self.local(client)),
         };
-        self.trace
-            .note(self.now, TraceEvent::Transfer { client, token });
+        self.trace.note(
+            self.now,
+            TraceEvent::Transfer {
+                client,
+                token: token.0,
+            },
+        );
 
         self.clients[client].transfer = Some(Transfer {
             successor,

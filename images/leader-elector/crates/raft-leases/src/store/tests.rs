@@ -6,6 +6,7 @@ use proptest::prelude::*;
 use raft::eraftpb::{Entry, HardState, Snapshot};
 
 use super::*;
+use crate::MemberId;
 use crate::bootstrap::{Founder, Group};
 
 /// A store that can be stopped and started like a process.
@@ -115,13 +116,13 @@ fn an_empty_store_is_empty() {
 fn a_saved_state_is_read_after_a_restart() {
     both(|machine| {
         let mut identity = Identity {
-            id: 5,
+            id: MemberId(5),
             name: "a".into(),
             group: None,
         };
         machine.store().set_identity(&identity).unwrap();
         let founder = Founder {
-            id: 5,
+            id: MemberId(5),
             name: Arc::clone(&identity.name),
             witness: false,
         };

@@ -11,6 +11,7 @@ use raft::eraftpb::{
 
 use super::raft_types::MESSAGE_TYPES;
 use super::*;
+use crate::FencingToken;
 use crate::election::{Acquire, Session};
 
 fn bytes() -> impl Strategy<Value = Vec<u8>> {
@@ -113,7 +114,9 @@ fn command() -> impl Strategy<Value = Command> {
     let session = || any::<u64>().prop_map(Session);
     let maybe = || prop::option::of(name());
     prop_oneof![
-        any::<u64>().prop_map(|token_base| Command::Init { token_base }),
+        any::<u64>().prop_map(|token_base| Command::Init {
+            token_base: FencingToken(token_base)
+        }),
         (
             name(),
             name(),
@@ -140,19 +143,19 @@ fn command() -> impl Strategy<Value = Command> {
         (name(), session(), any::<u64>()).prop_map(|(election, session, token)| Command::Renew {
             election,
             session,
-            token
+            token: FencingToken(token)
         }),
         (name(), session(), maybe()).prop_map(|(election, session, successor)| Command::Resign {
             election,
             session,
-            token: session.0 / 2,
+            token: FencingToken(session.0 / 2),
             successor
         }),
         (name(), session(), any::<(u64, u64)>()).prop_map(
             |(election, session, (token, sequence))| Command::Expire {
                 election,
                 session,
-                token,
+                token: FencingToken(token),
                 sequence
             }
         ),
@@ -162,7 +165,7 @@ fn command() -> impl Strategy<Value = Command> {
 fn proposals() -> impl Strategy<Value = Vec<Proposal>> {
     let proposal =
         (any::<(u64, u64)>(), command()).prop_map(|((origin, request), command)| Proposal {
-            origin,
+            origin: MemberId(origin),
             request: RequestNumber(request),
             command,
         });
@@ -174,7 +177,7 @@ fn frame() -> impl Strategy<Value = Frame> {
         message().prop_map(Frame::Raft),
         proposals().prop_map(Frame::Propose),
         (any::<(u64, bool)>(), name()).prop_map(|((id, witness), name)| Frame::Join(Join {
-            id,
+            id: MemberId(id),
             name,
             witness
         })),

@@ -28,7 +28,7 @@ fn renew(session: u64) -> Command {
     Command::Renew {
         election: "e".into(),
         session: Session(session),
-        token: 0,
+        token: FencingToken::UNSET,
     }
 }
 
@@ -38,7 +38,7 @@ fn holder(core: &Core) -> Option<String> {
 
 #[test]
 fn a_lease_ends_a_whole_time_to_live_after_its_last_renewal() {
-    let mut core = Core::new(1 << 20);
+    let mut core = Core::new(FencingToken(1 << 20));
     core.apply(at(0), acquire("a", 1));
     core.apply(at(3000), renew(1));
     assert_eq!(core.next_expiry(), Some(at(8000)));
@@ -51,7 +51,7 @@ fn a_lease_ends_a_whole_time_to_live_after_its_last_renewal() {
 
 #[test]
 fn a_waiting_candidate_gets_a_larger_token_and_a_whole_time_to_live() {
-    let mut core = Core::new(1 << 20);
+    let mut core = Core::new(FencingToken(1 << 20));
     core.apply(at(0), acquire("a", 1));
     core.apply(at(1000), acquire("b", 2));
     core.apply(at(4000), renew(2));
@@ -59,13 +59,13 @@ fn a_waiting_candidate_gets_a_larger_token_and_a_whole_time_to_live() {
     core.expire(at(5000));
     let second = core.lease("e").unwrap();
     assert_eq!(&*second.holder, "b");
-    assert!(first.token > 1 << 20 && second.token > first.token);
+    assert!(first.token > FencingToken(1 << 20) && second.token > first.token);
     assert_eq!(core.ends(&second), Some(at(10_000)));
 }
 
 #[test]
 fn a_candidate_whose_place_has_expired_does_not_get_the_lease() {
-    let mut core = Core::new(0);
+    let mut core = Core::new(FencingToken::UNSET);
     core.apply(at(0), acquire("a", 1));
     core.apply(at(1000), acquire("b", 2));
     core.apply(at(1000), acquire("c", 3));
@@ -78,7 +78,7 @@ fn a_candidate_whose_place_has_expired_does_not_get_the_lease() {
 
 #[test]
 fn expired_leases_end_before_a_command_is_applied() {
-    let mut core = Core::new(0);
+    let mut core = Core::new(FencingToken::UNSET);
     core.apply(at(0), acquire("a", 1));
     assert!(matches!(
         core.apply(at(5000), acquire("b", 2)),
@@ -92,7 +92,7 @@ fn expired_leases_end_before_a_command_is_applied() {
 
 #[test]
 fn watchers_see_every_change_of_the_lease_and_no_renewal() {
-    let mut core = Core::new(0);
+    let mut core = Core::new(FencingToken::UNSET);
     let mut watcher = core.subscribe(&"e".into(), at(0));
     core.apply(at(0), acquire("a", 1));
     assert!(watcher.has_changed().unwrap());

@@ -1,6 +1,7 @@
 //! Tests of two groups that meet.
 
 use super::*;
+use crate::FencingToken;
 use crate::status::Status;
 
 /// A seed of the group that `founder` has bootstrapped.
@@ -21,7 +22,7 @@ impl Seed {
     fn is_fenced(&mut self, time: u64, last_token: Option<u64>, peer: &Self) -> bool {
         let known = listed(&[self.hello.clone(), peer.hello.clone()]);
         let status = Status {
-            leader: last_token.map_or(0, |_| self.hello.id),
+            leader: last_token.map_or(MemberId::NONE, |_| self.hello.id),
             voters: vec![self.hello.id],
             applied: 1,
             ..Status::default()
@@ -31,7 +32,7 @@ impl Seed {
             &mut self.hello,
             &known,
             &status,
-            last_token.unwrap_or(0),
+            FencingToken(last_token.unwrap_or(0)),
         );
         fenced.is_some()
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::*;
+use crate::FencingToken;
 
 /// Only a few names and numbers are used, so that commands affect each other. Each session is used
 /// in only one election, because candidates choose random numbers.
@@ -40,13 +41,13 @@ fn any_command_of(election: &'static str, first: u64) -> impl Strategy<Value = C
         (election(), session(), 0u64..20).prop_map(|(election, session, token)| Command::Renew {
             election,
             session,
-            token,
+            token: FencingToken(token),
         });
     let resign = (election(), session(), prop::option::of(holder())).prop_map(
         |(election, session, successor)| Command::Resign {
             election,
             session,
-            token: 0,
+            token: FencingToken::UNSET,
             successor,
         },
     );
@@ -54,11 +55,13 @@ fn any_command_of(election: &'static str, first: u64) -> impl Strategy<Value = C
         |(election, session, token, sequence)| Command::Expire {
             election,
             session,
-            token,
+            token: FencingToken(token),
             sequence,
         },
     );
-    let init = (0u64..30).prop_map(|token_base| Command::Init { token_base });
+    let init = (0u64..30).prop_map(|token_base| Command::Init {
+        token_base: FencingToken(token_base),
+    });
     prop_oneof![
         8 => acquire,
         4 => renew,
@@ -74,7 +77,7 @@ fn any_log() -> impl Strategy<Value = Vec<Command>> {
 
 /// Checks the difference between two states of the table.
 struct Observer {
-    token_last: u64,
+    token_last: FencingToken,
     versions: [u64; 2],
     ended: BTreeSet<Session>,
     granted: BTreeSet<Session>,
@@ -142,7 +145,7 @@ proptest! {
     fn invariants_hold_for_any_log(log in any_log()) {
         let mut test_table = TestTable::default();
         let mut observer = Observer {
-            token_last: 0,
+            token_last: FencingToken::UNSET,
             versions: [0; 2],
             ended: BTreeSet::new(),
             granted: BTreeSet::new(),

@@ -6,8 +6,11 @@ use super::*;
 /// A group that follows its pods, in which these members have announced their stop long ago.
 fn stopping(voters: &[u64], ids: &[u64]) -> View {
     let pods = Pods {
-        running: (1..=10).filter(|id| !ids.contains(id)).collect(),
-        stopping: ids.iter().copied().collect(),
+        running: (1..=10)
+            .filter(|id| !ids.contains(id))
+            .map(MemberId)
+            .collect(),
+        stopping: ids.iter().copied().map(MemberId).collect(),
         ..Pods::default()
     };
     View {
@@ -17,7 +20,7 @@ fn stopping(voters: &[u64], ids: &[u64]) -> View {
 }
 
 fn leaves_dns(view: &mut View, id: u64) {
-    view.pods.as_mut().unwrap().unlisted.insert(id);
+    view.pods.as_mut().unwrap().unlisted.insert(MemberId(id));
 }
 
 #[test]
@@ -45,7 +48,7 @@ fn at_the_minimum_of_voters_a_stopping_voter_waits_for_a_successor() {
 fn a_pod_that_has_just_ended_gets_no_vote() {
     let mut view = stopping(&[1, 2, 3], &[3]);
     learner(&mut view, 4, "m4");
-    view.pods.as_mut().unwrap().running.remove(&4);
+    view.pods.as_mut().unwrap().running.remove(&MemberId(4));
     assert_eq!(step(&view), "nothing");
 }
 
@@ -66,8 +69,8 @@ fn a_member_is_gone_when_it_is_silent_and_has_left_dns() {
     assert_eq!(step(&view), "nothing");
     leaves_dns(&mut view, 5);
     assert_eq!(step(&view), "l5");
-    view.voters.remove(&5);
-    view.learners.insert(5);
+    view.voters.remove(&MemberId(5));
+    view.learners.insert(MemberId(5));
     assert_eq!(step(&view), "r5");
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 use testing::Rng;
 
 use super::{EXPECT, Rules, STEP, TTL};
-use crate::Boottime;
 use crate::bootstrap::{
     Bootstrap, Decision, Fence, Fenced, GroupId, Hello, KnownPeers, PodState, fencing_delay,
 };
@@ -15,6 +14,7 @@ use crate::pods::Pods;
 use crate::replica::{Completed, Options, Replica, Status};
 use crate::store::SavedState;
 use crate::wire::{Frame, Join, RequestNumber};
+use crate::{Boottime, FencingToken, MemberId};
 
 const ELECTION: &str = "jobs";
 const REQUEST_PAUSE: Duration = Duration::from_millis(1500);
@@ -23,15 +23,15 @@ const REQUEST_PAUSE: Duration = Duration::from_millis(1500);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Term {
     pub(super) group: GroupId,
-    pub(super) token: u64,
+    pub(super) token: FencingToken,
     pub(super) deadline: Boottime,
 }
 
 pub(super) struct Member {
     pub(super) hello: Hello,
     pub(super) known: KnownPeers,
-    pub(super) inbox: Vec<(u64, Frame)>,
-    pub(super) outbox: Vec<(u64, Frame)>,
+    pub(super) inbox: Vec<(MemberId, Frame)>,
+    pub(super) outbox: Vec<(MemberId, Frame)>,
     /// Set when the pod is being deleted.
     pub(super) stop_deadline: Option<Boottime>,
     rules: Rules,
@@ -49,7 +49,7 @@ impl Member {
         let delay = fencing_delay(TTL);
         Self {
             hello: Hello {
-                id: random_id(rng),
+                id: MemberId(random_id(rng)),
                 name,
                 expected: EXPECT,
                 pod: Some(PodState::default()),
@@ -93,7 +93,7 @@ impl Member {
         let mut replica = self.replica.take().or_else(|| self.find_group(now, rng))?;
         let status = replica.status();
         let pods = self.pods(&status);
-        let has_quorum = status.leader != 0 && pods.has_majority(&status);
+        let has_quorum = status.leader != MemberId::NONE && pods.has_majority(&status);
         self.is_vote_needed = pods.needs_vote_of(self.hello.id, &status, EXPECT.into());
         replica.set_pods(now, pods);
 
@@ -147,8 +147,8 @@ impl Member {
             min_voters: EXPECT,
             dead_after: Duration::ZERO,
             seed: random_id(rng),
-            token_base: now.0.as_secs() << 20,
-            token_floor: 0,
+            token_base: FencingToken(now.0.as_secs() << 20),
+            token_floor: FencingToken::UNSET,
             snapshot_every: 100,
         };
         let group = self.hello.group.insert(group);

@@ -6,8 +6,8 @@ use std::time::Duration;
 use testing::Rng;
 
 use super::{EXPECT, Pod, Workload};
-use crate::Boottime;
 use crate::bootstrap::SILENCE_MAX;
+use crate::{Boottime, MemberId};
 
 #[derive(Default)]
 pub(super) struct Network {
@@ -23,7 +23,7 @@ pub(super) struct Network {
 
 struct Connection {
     /// The member at the other end.
-    id: u64,
+    id: MemberId,
     last_data: Boottime,
 }
 
@@ -58,7 +58,7 @@ impl Network {
         }
         // Half of the pods close their connections when they exit, and the others just fall silent.
         self.connections.retain(|(_, from), it| {
-            let is_closed = pods[*from].deleted.is_some() && it.id.is_multiple_of(2);
+            let is_closed = pods[*from].deleted.is_some() && it.id.0.is_multiple_of(2);
             !is_closed && now.since(it.last_data) < SILENCE_MAX
         });
 
@@ -148,7 +148,7 @@ impl Network {
         list: &[Option<usize>],
     ) {
         let mut member = pods[own].member.take().unwrap();
-        let connected: Vec<(usize, u64)> = self
+        let connected: Vec<(usize, MemberId)> = self
             .connections
             .range((own, 0)..(own + 1, 0))
             .map(|((_, pod), connection)| (*pod, connection.id))
