@@ -4,7 +4,7 @@
 # The components leader-elector and leader-elector-raft include this one. List it again after a patch that sets `command`.
 #
 # With the label `container-patterns/leader-exec: explicit`, you write the mount and the command.
-# With `enabled`, the component adds both to the first container, which must have a `command`.
+# With `enabled`, the component adds both to the first container, which must be the only one with a `command`.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components: [../internal/open-cronjobs, ../internal/check-exec-label, ../internal/find-exec]
@@ -15,12 +15,11 @@ patches:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/leader-exec in (enabled,explicit)
       annotationSelector: "!container-patterns/exec-skip"
-  # The container that leader-elector has wrapped may have moved, and must stay the only one with exec.
   - path: one-command.yaml
     target:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/leader-exec=enabled
-      annotationSelector: container-patterns/exec-added-by,container-patterns/exec=missing
+      annotationSelector: "!container-patterns/exec-skip"
   - patch: |
       - op: copy
         from: /spec/template/spec/containers/0/command/1

@@ -126,20 +126,6 @@ fn the_elector_keeps_the_patches_of_an_earlier_leader_exec() {
 }
 
 #[test]
-fn a_listed_leader_exec_wraps_the_first_of_several_commands() {
-    if !has_kubectl() {
-        return;
-    }
-    let proxy = json!({"name": "proxy", "command": ["proxy"]});
-    let kustomization = kustomization(&["leader-elector", "leader-exec"]);
-
-    let objects = build_beside_patterns(&kustomization, &[singleton("app", &[&cron(), &proxy])]);
-    let app = find(&objects, "Deployment", "app");
-    assert_eq!(container(app, "app")["command"], json!(WRAPPED));
-    assert_eq!(container(app, "proxy"), proxy);
-}
-
-#[test]
 fn labels_that_are_off_or_describe_pasted_containers_change_nothing() {
     if !has_kubectl() {
         return;

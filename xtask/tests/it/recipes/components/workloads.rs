@@ -85,6 +85,11 @@ fn a_component_that_cannot_apply_fails_the_build() {
             exec(two_commands()),
             "in the first container and in no other",
         ),
+        (
+            "leader-exec",
+            exec(two_commands()),
+            "cannot choose among several containers",
+        ),
         ("leader-elector", exec(bare_pod()), "needs a command"),
         ("leader-exec", exec(bare_pod()), "command"),
         (
