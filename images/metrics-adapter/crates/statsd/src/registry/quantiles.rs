@@ -4,9 +4,6 @@
 //! (2005), section on targeted quantiles. The paper has no weights. Here a value that came `w` times is stored as its
 //! last copy, which stands for `w - 1` observations, and its first copy.
 
-use std::iter::{Peekable, Rev};
-use std::slice;
-
 #[cfg(test)]
 mod tests;
 
@@ -32,15 +29,20 @@ struct Tuple {
     delta: f64,
 }
 
-/// The tuples of a stream and the observations of a batch together, the highest value first.
-struct Merged<'a> {
-    tuples: Peekable<slice::Iter<'a, Tuple>>,
-    /// Values with their weights, sorted by value.
-    batch: Peekable<Rev<slice::Iter<'a, (f64, f64)>>>,
-    /// The first copy of a value whose last copy was the previous tuple.
-    first_copy: Option<Tuple>,
-    /// How many observations between the previous tuple and the next lower one may be on either side of a new value.
-    uncertain: f64,
+/// Takes tuples from the highest value to the lowest. Joins each with the next higher one if the errors of all targets
+/// allow it.
+struct Compressor<'a> {
+    targets: &'a [Target],
+    total: f64,
+    /// This width is allowed at any rank, so narrow tuples need no closer look.
+    width_anywhere: f64,
+    finished: Vec<Tuple>,
+    /// The tuple that lower ones may still join.
+    open: Option<Tuple>,
+    /// The previous tuple, if it has joined the open one.
+    joined: Option<Tuple>,
+    /// Number of observations below the open tuple.
+    rank: f64,
 }
 
 /// A quantile with its error, prepared for [`width_max`].
@@ -72,13 +74,13 @@ impl Stream {
 
         // Once a stream has many observations, its number of tuples hardly changes.
         let capacity = self.tuples.len() + self.tuples.len() / 8 + 1;
-        let merged = Merged::new(&self.tuples, batch);
-        self.tuples = compress(merged, self.total, &targets, 0.0, capacity);
+        let compressor = Compressor::new(&targets, self.total, 0.0, capacity);
+        self.tuples = compressor.merge(&self.tuples, batch);
 
         let mut width_min = 4.0 * (self.total / tuples_max as f64);
         while self.tuples.len() > tuples_max && width_min < f64::INFINITY {
-            let tuples = self.tuples.iter().copied();
-            self.tuples = compress(tuples, self.total, &targets, width_min, tuples_max);
+            let compressor = Compressor::new(&targets, self.total, width_min, tuples_max);
+            self.tuples = compressor.merge(&self.tuples, &[]);
             width_min *= 2.0;
         }
         // Weights near the largest number cannot be told apart. The lowest and the highest value are kept.
@@ -139,49 +141,119 @@ impl Stream {
     }
 }
 
-/// Joins tuples with the next higher one where the errors of all targets allow it, and where the result is not wider
-/// than `width_min`. The lowest value stays a tuple of its own.
-fn compress(
-    mut tuples: impl Iterator<Item = Tuple>,
-    total: f64,
-    targets: &[Target],
-    width_min: f64,
-    capacity: usize,
-) -> Vec<Tuple> {
-    let Some(mut kept) = tuples.next() else {
-        return Vec::new();
-    };
-    let mut compressed = Vec::with_capacity(capacity);
-    // This width is allowed at any rank, so most tuples need no closer look.
-    let width_anywhere = targets
-        .iter()
-        .map(|target| target.width_at_rank)
-        .fold(f64::INFINITY, f64::min)
-        .max(width_min);
+// === impl Compressor ===
 
-    let mut rank = total - kept.width;
-    let mut joined = None;
-    for tuple in tuples {
-        let high = rank + kept.width + kept.delta;
-        rank -= tuple.width;
-        let width = tuple.width + kept.width + kept.delta;
-        if width <= width_anywhere || width <= width_max(targets, rank, high, total) {
-            kept.width += tuple.width;
-            joined = Some(tuple);
-        } else {
-            compressed.push(kept);
-            kept = tuple;
-            joined = None;
+impl<'a> Compressor<'a> {
+    /// Tuples are joined up to `width_min`, even if that exceeds the errors of the targets.
+    fn new(targets: &'a [Target], total: f64, width_min: f64, capacity: usize) -> Self {
+        let width_anywhere = targets
+            .iter()
+            .map(|target| target.width_at_rank)
+            .fold(f64::INFINITY, f64::min)
+            .max(width_min);
+        Self {
+            targets,
+            total,
+            width_anywhere,
+            finished: Vec::with_capacity(capacity),
+            open: None,
+            joined: None,
+            rank: total,
         }
     }
 
-    if let Some(lowest) = joined {
-        kept.width -= lowest.width;
-        compressed.push(kept);
-        kept = lowest;
+    /// Compresses the tuples of a stream together with a batch of weighted values, which is sorted by value.
+    fn merge(mut self, tuples: &[Tuple], mut batch: &[(f64, f64)]) -> Vec<Tuple> {
+        // How many observations between two tuples may be on either side of a new value.
+        let mut uncertain = 0.0;
+        for &tuple in tuples {
+            let unmerged = batch;
+            let mut weight = 0.0;
+            while let [lower @ .., highest] = batch
+                && highest.0 >= tuple.value
+            {
+                weight += highest.1;
+                batch = lower;
+            }
+            self.push_run(&unmerged[batch.len()..], weight, uncertain);
+
+            self.push(tuple);
+            uncertain = (tuple.width + tuple.delta - 1.0).max(0.0);
+        }
+
+        // Below the lowest tuple, ranks are known exactly.
+        self.push_values(batch, 0.0);
+        self.finish()
     }
-    compressed.push(kept);
-    compressed
+
+    /// Adds the new values between two tuples, which have `weight` together. They usually all fit into the open tuple,
+    /// so one check replaces a check for each value.
+    #[inline(always)]
+    fn push_run(&mut self, run: &[(f64, f64)], weight: f64, delta: f64) {
+        if !run.is_empty() && !self.widen(weight) {
+            self.push_values(run, delta);
+        }
+    }
+
+    /// Adds the last copy and the first copy of each value.
+    #[inline(always)]
+    fn push_values(&mut self, values: &[(f64, f64)], delta: f64) {
+        for &(value, weight) in values.iter().rev() {
+            let first_copy = Tuple {
+                value,
+                width: weight.min(1.0),
+                delta,
+            };
+            if weight > 1.0 {
+                self.push(Tuple {
+                    width: weight - 1.0,
+                    ..first_copy
+                });
+            }
+            self.push(first_copy);
+        }
+    }
+
+    #[inline(always)]
+    fn push(&mut self, tuple: Tuple) {
+        if self.widen(tuple.width) {
+            self.joined = Some(tuple);
+            return;
+        }
+        if let Some(full) = self.open.replace(tuple) {
+            self.finished.push(full);
+        }
+        self.joined = None;
+        self.rank -= tuple.width;
+    }
+
+    /// Adds lower observations to the open tuple. Returns false, and changes nothing, if it would become too wide.
+    #[inline(always)]
+    fn widen(&mut self, observations: f64) -> bool {
+        let Some(open) = &mut self.open else {
+            return false;
+        };
+        let high = self.rank + open.width + open.delta;
+        let low = self.rank - observations;
+        let width = observations + open.width + open.delta;
+        let fits =
+            width <= self.width_anywhere || width <= width_max(self.targets, low, high, self.total);
+        if fits {
+            open.width += observations;
+            self.rank = low;
+        }
+        fits
+    }
+
+    /// Returns all tuples. The lowest value stays a tuple of its own.
+    fn finish(mut self) -> Vec<Tuple> {
+        if let (Some(open), Some(lowest)) = (&mut self.open, self.joined) {
+            open.width -= lowest.width;
+        }
+        self.finished.extend(self.open);
+        self.finished.extend(self.joined);
+        self.finished
+    }
 }
 
 /// How wide a tuple between two ranks may be, so that every target keeps its error.
@@ -198,7 +270,9 @@ fn width_max(targets: &[Target], low: f64, high: f64, total: f64) -> f64 {
         } else {
             target.width_at_rank
         };
-        width_max = width_max.min(width);
+        if width < width_max {
+            width_max = width;
+        }
     }
     width_max
 }
@@ -213,61 +287,5 @@ impl Target {
             width_above: 2.0 * error / quantile,
             width_below: 2.0 * error / (1.0 - quantile),
         }
-    }
-}
-
-// === impl Merged ===
-
-impl<'a> Merged<'a> {
-    fn new(tuples: &'a [Tuple], batch: &'a [(f64, f64)]) -> Self {
-        Self {
-            tuples: tuples.iter().peekable(),
-            batch: batch.iter().rev().peekable(),
-            first_copy: None,
-            uncertain: 0.0,
-        }
-    }
-}
-
-impl Iterator for Merged<'_> {
-    type Item = Tuple;
-
-    #[inline]
-    fn next(&mut self) -> Option<Tuple> {
-        if let Some(first_copy) = self.first_copy.take() {
-            return Some(first_copy);
-        }
-
-        let next_tuple = self.tuples.peek();
-        let value = self.batch.peek().map(|(value, _)| *value);
-        if let Some(tuple) = next_tuple
-            && value.is_none_or(|value| tuple.value > value)
-        {
-            let tuple = **tuple;
-            self.tuples.next();
-            self.uncertain = (tuple.width + tuple.delta - 1.0).max(0.0);
-            return Some(tuple);
-        }
-
-        // Below the lowest tuple, ranks are known exactly.
-        let delta = if next_tuple.is_some() {
-            self.uncertain
-        } else {
-            0.0
-        };
-        let &(value, weight) = self.batch.next()?;
-        let tuple = Tuple {
-            value,
-            width: weight.min(1.0),
-            delta,
-        };
-        if weight <= 1.0 {
-            return Some(tuple);
-        }
-        self.first_copy = Some(tuple);
-        Some(Tuple {
-            width: weight - 1.0,
-            ..tuple
-        })
     }
 }

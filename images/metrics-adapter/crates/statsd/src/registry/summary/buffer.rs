@@ -105,7 +105,7 @@ impl Buffer {
         };
         match self {
             Self::Values(values) => {
-                values.sort_unstable_by(f64::total_cmp);
+                sort_values(values);
                 values.drain(..).for_each(|value| add(value, 1.0));
             }
             Self::Weighted(pairs) => {
@@ -121,4 +121,13 @@ impl Buffer {
 
 fn sort(pairs: &mut [(f64, f64)]) {
     pairs.sort_unstable_by(|one, next| one.0.total_cmp(&next.0));
+}
+
+fn sort_values(values: &mut [f64]) {
+    // The bits of positive numbers have the order of the numbers, and are quicker to compare.
+    if values.iter().all(|value| value.is_sign_positive()) {
+        values.sort_unstable_by_key(|value| value.to_bits());
+    } else {
+        values.sort_unstable_by(f64::total_cmp);
+    }
 }
