@@ -15,10 +15,11 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use management::{Handle, NamedMutex};
+use nix::fcntl::{self, SpliceFFlags};
 use parking_lot::Condvar;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use streams::Route;
+use streams::{DestinationKind, Route};
 pub(crate) use streams::{Streams, TerminalInput};
 
 const STREAMS: [&str; 2] = ["stdout", "stderr"];
@@ -126,8 +127,21 @@ impl Tee {
         let mut source = &route.source;
         let mut buffer = vec![0; CHUNK_BYTES];
         let mut has_failed = false;
+        let mut length = 0;
         loop {
-            let length = match source.read(&mut buffer) {
+            // Each shared chunk occupies whole pages of the destination, so single lines would soon fill it.
+            if length >= ATOMIC_BYTES
+                && let Some(shared) = share_chunk(route)
+            {
+                length = shared;
+                if source.read_exact(&mut buffer[..length]).is_err() {
+                    break;
+                }
+                self.keep(stream, &buffer[..length]);
+                continue;
+            }
+
+            length = match source.read(&mut buffer) {
                 Ok(0) => break,
                 Ok(length) => length,
                 Err(error) if error.kind() == Interrupted => continue,
@@ -207,9 +221,26 @@ impl Tee {
     }
 }
 
+/// Gives the destination the next chunk without copying it, and returns its length. The chunk also stays in the source.
+///
+/// Returns `None` at the end of the stream and after any error. Reading and writing then handle both.
+fn share_chunk(route: &Route) -> Option<usize> {
+    if route.kind != DestinationKind::Pipe {
+        return None;
+    }
+    fcntl::tee(
+        &route.source,
+        &route.destination,
+        CHUNK_BYTES,
+        SpliceFFlags::empty(),
+    )
+    .ok()
+    .filter(|length| *length > 0)
+}
+
 /// Writes a chunk so that no line of the log can get into the middle of a short line.
 fn write_chunk(route: &Route, mut bytes: &[u8]) -> io::Result<()> {
-    while route.is_shared_pipe && bytes.len() > ATOMIC_BYTES {
+    while route.kind == DestinationKind::PipeWithLog && bytes.len() > ATOMIC_BYTES {
         let last_line_end = bytes[..ATOMIC_BYTES]
             .iter()
             .rposition(|byte| *byte == b'\n');

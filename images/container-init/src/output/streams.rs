@@ -32,8 +32,16 @@ pub(crate) enum TerminalInput {
 pub(super) struct Route {
     pub(super) source: File,
     pub(super) destination: File,
-    /// Whether the destination is a pipe that gets the log of this process too.
-    pub(super) is_shared_pipe: bool,
+    pub(super) kind: DestinationKind,
+}
+
+/// The kind of file to which a stream is copied.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum DestinationKind {
+    Pipe,
+    /// A pipe that gets the log of this process too.
+    PipeWithLog,
+    Other,
 }
 
 impl Streams {
@@ -49,7 +57,9 @@ impl Streams {
             routes.push(streams.add(stdout, input)?);
         }
         let mut last = streams.add(stderr, input)?;
-        last.is_shared_pipe = last.destination.metadata()?.file_type().is_fifo();
+        if last.kind == DestinationKind::Pipe {
+            last.kind = DestinationKind::PipeWithLog;
+        }
         routes.push(last);
         Ok((streams, routes))
     }
@@ -85,10 +95,15 @@ impl Streams {
         // Programs that change their user open /dev/stdout again, which needs the permission of the pipe.
         let _ = fchmod(&writer, Mode::from_raw_mode(0o622));
         self.outputs.push(writer);
+        let kind = if destination.metadata()?.file_type().is_fifo() {
+            DestinationKind::Pipe
+        } else {
+            DestinationKind::Other
+        };
         Ok(Route {
             source,
             destination,
-            is_shared_pipe: false,
+            kind,
         })
     }
 

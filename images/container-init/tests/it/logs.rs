@@ -205,3 +205,35 @@ fn lines_stay_whole_and_in_order_if_both_streams_are_one_pipe() {
     let expected: Vec<String> = (1..=2000).map(|number| format!("{number:0300}")).collect();
     assert!(lines == expected, "lines are torn or out of order");
 }
+
+#[test]
+fn bulk_output_into_a_pipe_arrives_unchanged_and_reaches_the_log() {
+    let dir = tempdir().unwrap();
+    let text: String = (0..500_000)
+        .map(|number| format!("line {number}\n"))
+        .collect();
+    fs::write(dir.path().join("input"), &text).unwrap();
+    let (mut wrapped, pipe) = start_unread(dir.path(), &[], "cat input; read line");
+    let mut output = File::open(dir.path().join("output")).unwrap();
+    drop(pipe);
+
+    let mut bytes = vec![0; text.len()];
+    output.read_exact(&mut bytes).unwrap();
+    assert!(bytes == text.as_bytes(), "the bytes differ");
+    wait::until("the log has the last line", || {
+        let log = http::get(wrapped.admin, "/mgmt/v1/logs?tail=20").unwrap();
+        log.text().contains("line 499999")
+    });
+
+    wrapped.child.write_line("");
+    assert_eq!(output.read_to_end(&mut bytes).unwrap(), 0);
+}
+
+#[test]
+fn the_program_gets_sigpipe_when_the_reader_of_bulk_output_leaves() {
+    let dir = tempdir().unwrap();
+    let (mut wrapped, mut pipe) = start_unread(dir.path(), &[], "exec yes");
+    pipe.read_exact(&mut vec![0; 1_000_000]).unwrap();
+    drop(pipe);
+    assert_eq!(wrapped.child.end().code(), Some(141));
+}
