@@ -261,8 +261,8 @@ mod tests {
         proc
     }
 
-    fn find(proc: &tempfile::TempDir, name: &str) -> Result<Vec<i32>, String> {
-        let processes = processes(proc.path(), 7, name).map_err(|error| error.to_string())?;
+    fn find(proc: &tempfile::TempDir, name: &str) -> Result<Vec<i32>, ActionError> {
+        let processes = processes(proc.path(), 7, name)?;
         let mut pids: Vec<i32> = processes
             .iter()
             .map(|pid| pid.as_raw_nonzero().get())
@@ -284,11 +284,12 @@ mod tests {
             ),
             ("net", "java", "java"),
         ]);
-        assert_eq!(find(&proc, "java"), Ok(vec![9]));
-        assert_eq!(find(&proc, "very-long-name-of-a-program"), Ok(vec![10]));
+        assert_eq!(find(&proc, "java").unwrap(), [9]);
+        assert_eq!(find(&proc, "very-long-name-of-a-program").unwrap(), [10]);
         assert!(
             find(&proc, "python")
                 .unwrap_err()
+                .to_string()
                 .contains("no process is called python")
         );
         assert!(find(&proc, "leader-elector").is_err(), "never itself");

@@ -309,7 +309,7 @@ pub enum OnLost {
 // === impl OnLost ===
 
 impl std::str::FromStr for OnLost {
-    type Err = &'static str;
+    type Err = anyhow::Error;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text.split_once(':') {
@@ -317,7 +317,7 @@ impl std::str::FromStr for OnLost {
             None if text == "liveness" => Ok(Self::Liveness),
             Some(("webhook", url)) if url.starts_with("http") => Ok(Self::Webhook(url.to_owned())),
             Some(("signal", name)) if !name.is_empty() => Ok(Self::Signal(name.to_owned())),
-            _ => Err("expected none, webhook:URL, signal:NAME or liveness"),
+            _ => anyhow::bail!("expected none, webhook:URL, signal:NAME or liveness"),
         }
     }
 }

@@ -58,7 +58,7 @@ impl Driver {
                 self.send_hello();
                 if self.shared.set_phase(Phase::Waiting(reason)) {
                     info!(
-                        reason,
+                        reason = reason.0,
                         answering = self.known.hellos.len(),
                         unanswered = self.known.unreachable_count,
                         "this member belongs to no group yet; waiting for the other members"

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use management::NamedMutex;
 use parking_lot::Mutex;
-use raft_leases::bootstrap::{Fenced, Group};
+use raft_leases::bootstrap::{Fenced, Group, WaitReason};
 use raft_leases::election::{Change, ELECTIONS_MAX, Table};
 use raft_leases::pods::AwaitedVote;
 use raft_leases::replica::Status;
@@ -29,8 +29,8 @@ pub enum Phase {
     /// The member has just started.
     #[default]
     Starting,
-    /// The member waits for others. The text says why.
-    Waiting(&'static str),
+    /// The member waits for others.
+    Waiting(WaitReason),
     /// The member belongs to a group.
     Member,
 }

@@ -25,7 +25,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use decision::{Bootstrap, Decision};
+pub use decision::{Bootstrap, Decision, WaitReason};
 pub use fence::{Fence, Fenced};
 pub use peers::KnownPeers;
 

@@ -9,8 +9,8 @@ use crate::Boottime;
 /// The next step of a member that belongs to no group yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Wait. The text says what is missing.
-    Wait(&'static str),
+    /// Wait, and decide again later.
+    Wait(WaitReason),
     /// Create this group, because all founders have found each other.
     Found(Group),
     /// Take part in this group. Another founder has created it, and this member is one of its founders.
@@ -18,6 +18,10 @@ pub enum Decision {
     /// Send a join request to this existing group.
     Join(Group),
 }
+
+/// Tells the operator why a member can neither bootstrap nor join a group yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WaitReason(pub &'static str);
 
 /// The state of a member that belongs to no group yet.
 #[derive(Debug)]
@@ -55,7 +59,9 @@ impl Bootstrap {
         own.fencing.get_or_insert_default().proposal = group.id;
         let mut founders = known.others(own).filter(|it| group.has_founder(it.id));
         if !founders.all(|it| it.proposal() == group.id) {
-            return Decision::Wait("the seed members do not all list and reach each other yet");
+            return Decision::Wait(WaitReason(
+                "the seed members do not all list and reach each other yet",
+            ));
         }
 
         let since = match previous_agreement {
@@ -64,16 +70,16 @@ impl Bootstrap {
         };
         if now.since(since) < self.delay {
             self.agreement = Some((group.id, since));
-            return Decision::Wait(
+            return Decision::Wait(WaitReason(
                 "the seed members are waiting until the leases of any previous group have expired",
-            );
+            ));
         }
         Decision::Found(group)
     }
 }
 
 /// The group of this member and all listed ones, or the reason why they cannot bootstrap it.
-fn new_group(own: &Hello, known: &KnownPeers) -> Result<Group, &'static str> {
+fn new_group(own: &Hello, known: &KnownPeers) -> Result<Group, WaitReason> {
     let founders: Vec<&Hello> = known
         .others(own)
         .filter(|it| known.listed.contains(&it.id))
@@ -82,19 +88,29 @@ fn new_group(own: &Hello, known: &KnownPeers) -> Result<Group, &'static str> {
     let names: BTreeSet<_> = founders.iter().map(|hello| &hello.name).collect();
 
     if own.expected == 0 {
-        Err("no group exists yet, and this member may join one but not bootstrap it")
+        Err(WaitReason(
+            "no group exists yet, and this member may join one but not bootstrap it",
+        ))
     } else if names.len() < founders.len() {
-        Err("two members have the same name")
+        Err(WaitReason("two members have the same name"))
     } else if founders.iter().any(|hello| hello.expected != own.expected) {
-        Err("the members are configured with different values of --expect")
+        Err(WaitReason(
+            "the members are configured with different values of --expect",
+        ))
     } else if founders.len() < usize::from(own.expected) {
-        Err("too few members are reachable to bootstrap the group")
+        Err(WaitReason(
+            "too few members are reachable to bootstrap the group",
+        ))
     } else if founders.len() > super::FOUNDERS_MAX {
-        Err("more than 99 members are reachable, which is too many to bootstrap a group")
+        Err(WaitReason(
+            "more than 99 members are reachable, which is too many to bootstrap a group",
+        ))
     } else if known.unreachable_count > 0 {
-        Err("one of the configured members is unreachable")
+        Err(WaitReason("one of the configured members is unreachable"))
     } else if founders.iter().all(|hello| hello.witness) {
-        Err("all members are witnesses, and a group needs at least one other member")
+        Err(WaitReason(
+            "all members are witnesses, and a group needs at least one other member",
+        ))
     } else {
         Ok(Group::of(founders.into_iter().map(Founder::from).collect()))
     }
@@ -124,10 +140,12 @@ fn existing_group(own: &Hello, known: &KnownPeers) -> Option<Decision> {
     } else if is_granting(members) {
         Decision::Join(group)
     } else if groups.len() > 1 {
-        Decision::Wait("the other members belong to different groups")
+        Decision::Wait(WaitReason("the other members belong to different groups"))
     } else {
         // The last members of a group that is ending must not bind their successors, which could never be admitted.
-        Decision::Wait("the existing group has no majority, so it cannot admit this member")
+        Decision::Wait(WaitReason(
+            "the existing group has no majority, so it cannot admit this member",
+        ))
     })
 }
 

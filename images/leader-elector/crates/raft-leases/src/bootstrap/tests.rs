@@ -130,7 +130,9 @@ fn one_founder_is_enough_if_one_is_expected() {
 #[test]
 fn no_group_is_founded_unless_the_members_are_as_expected() {
     let b = hello(2, "b", 3);
-    let wait = |peers: &[Hello], reason| assert_eq!(decision_of_a(peers), Decision::Wait(reason));
+    let wait = |peers: &[Hello], reason| {
+        assert_eq!(decision_of_a(peers), Decision::Wait(WaitReason(reason)))
+    };
     wait(&[], "too few members are reachable to bootstrap the group");
     wait(
         std::slice::from_ref(&b),
@@ -153,7 +155,9 @@ fn no_group_is_founded_unless_the_members_are_as_expected() {
     let alone = decide(&own, &listed(&[]));
     assert_eq!(
         alone,
-        Decision::Wait("no group exists yet, and this member may join one but not bootstrap it")
+        Decision::Wait(WaitReason(
+            "no group exists yet, and this member may join one but not bootstrap it"
+        ))
     );
 }
 
@@ -165,7 +169,7 @@ fn witnesses_alone_do_not_found_a_group() {
     };
     let decision = decide(&own, &listed(&[]));
     let reason = "all members are witnesses, and a group needs at least one other member";
-    assert_eq!(decision, Decision::Wait(reason));
+    assert_eq!(decision, Decision::Wait(WaitReason(reason)));
 }
 
 #[test]
@@ -196,7 +200,7 @@ fn of_two_groups_the_one_that_works_is_joined() {
     let none = decision_of_a(&[in_group(b.clone(), &one), in_group(d.clone(), &two)]);
     assert_eq!(
         none,
-        Decision::Wait("the other members belong to different groups")
+        Decision::Wait(WaitReason("the other members belong to different groups"))
     );
     let works = decision_of_a(&[in_group(b, &one), granting(c, &two), granting(d, &two)]);
     assert_eq!(works, Decision::Join(two));
