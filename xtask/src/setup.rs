@@ -97,7 +97,7 @@ const PYTHON: [Need; 2] = [
     },
 ];
 
-const PEERS: [Need; 19] = [
+const PEERS: [Need; 20] = [
     Need {
         package: "etcd-client",
         purpose: "etcdctl, which restores a snapshot of a released version",
@@ -147,6 +147,11 @@ const PEERS: [Need; 19] = [
         package: "zstd",
         purpose: "zstdcat, which reads what log-sidecar saves",
         is_installed: || on_path("zstdcat"),
+    },
+    Need {
+        package: "rclone",
+        purpose: "uploads for rsyslog, to compare with log-sidecar",
+        is_installed: || on_path("rclone"),
     },
     Need {
         package: "tar",
