@@ -2,9 +2,10 @@
 //!
 //! In reading order: `servers` starts the servers and the proxies in front of them, and `workload`
 //! has the requests with their exact replies. The groups of measurements are `requests` (CPU time
-//! and throughput), `cluster`, `tls`, `passthrough` and `memory`. `soak` runs on its own.
+//! and throughput), `cluster`, `tls`, `passthrough`, `memory` and `idle`. `soak` runs on its own.
 
 mod cluster;
+mod idle;
 mod memory;
 mod passthrough;
 mod requests;
@@ -14,11 +15,9 @@ mod workload;
 
 use crate::Image;
 
-const TWEMPROXY: &str = "twemproxy";
-
 pub(crate) const IMAGE: Image = Image {
     name: "ambassador-proxy",
-    peer: (TWEMPROXY, "nutcracker"),
+    peer: ("twemproxy", "nutcracker"),
     programs: &[
         ("nutcracker", "-V"),
         ("redis-server", "--version"),
@@ -32,13 +31,13 @@ pub(crate) const IMAGE: Image = Image {
     method: "Each proxy has one thread on a dedicated core, in front of two servers unless stated \
              otherwise. The load comes from 50 clients on loopback, which check every reply. \
              Debian packages twemproxy as nutcracker.",
-    size_goal: 8.0,
     groups: &[
         ("requests", requests::run),
         ("cluster", cluster::run),
         ("tls", cluster::run_with_tls),
         ("passthrough", passthrough::run),
         ("memory", memory::run),
+        ("idle", idle::run),
     ],
     soak: Some(soak::run),
 };

@@ -117,20 +117,35 @@ impl Comparison {
         has_one_winner && self.ratio().max(1.0 / self.ratio()) >= CLEAR_FACTOR_MIN
     }
 
-    /// Cells of a table: the case, the image's figure, the peer with its figure, and the ratio.
-    pub(crate) fn cells(&self) -> [String; 4] {
-        let verdict = if !self.is_clear() {
+    /// Whether the image is `better` or `worse` than the peer, or whether it is a `tie`.
+    pub(crate) fn verdict(&self) -> &'static str {
+        if !self.is_clear() {
             "tie"
         } else if self.advantage() > 1.0 {
             "better"
         } else {
             "worse"
-        };
+        }
+    }
+
+    /// Cells of a table: the case, the image's figure, the peer with its figure, and the ratio. The
+    /// first two are empty if the row `above` has them already.
+    pub(crate) fn cells(&self, above: Option<&Self>) -> [String; 4] {
+        let peer = format!("{}: {}", self.peer, self.theirs.median_with(self.case.unit));
+        let ratio = format!("{}, {}", self.ratios().summary(""), self.verdict());
+        if above.is_some_and(|above| above.has_case_of(self)) {
+            return [String::new(), String::new(), peer, ratio];
+        }
         [
             self.case.label.clone(),
             self.ours.median_with(self.case.unit),
-            format!("{}: {}", self.peer, self.theirs.median_with(self.case.unit)),
-            format!("{}, {verdict}", self.ratios().summary("")),
+            peer,
+            ratio,
         ]
+    }
+
+    /// Whether both comparisons have the same figure of the image.
+    pub(crate) fn has_case_of(&self, other: &Self) -> bool {
+        self.case.label == other.case.label
     }
 }

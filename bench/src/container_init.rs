@@ -10,8 +10,8 @@ use testing::{Child, Signal, free_port, http};
 
 use crate::comparison::Case;
 use crate::figures::measure_in_turn;
-use crate::usage::megabytes;
-use crate::{Bench, Image, Program, Report, child, machine, usage, write_file};
+use crate::usage::{Memory, megabytes};
+use crate::{Bench, Image, Program, Report, child, machine, write_file};
 
 /// Starts of the program with each init.
 const STARTS: usize = 500;
@@ -21,10 +21,11 @@ const ROUNDS: usize = 5;
 const OUTPUT_BYTES: usize = 512 * 1024 * 1024;
 /// How many times `/readyz` and `/metrics` are requested before memory is read.
 const PROBES: usize = 100;
+const TINI: &str = "tini";
 
 pub(crate) const IMAGE: Image = Image {
     name: "container-init",
-    peer: ("tini", "tini"),
+    peer: (TINI, "tini"),
     programs: &[("tini", "--version")],
     packages: &[],
     pinned: false,
@@ -32,7 +33,6 @@ pub(crate) const IMAGE: Image = Image {
     method: "The same program runs under each init, as an ordinary process. container-init also \
              serves health checks and metrics unless the case says `--interface off`; tini has \
              neither.",
-    size_goal: 8.0,
     groups: &[("start", start), ("memory", memory), ("output", output)],
     soak: None,
 };
@@ -76,7 +76,7 @@ fn start(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(format!(
         "For the start, each init runs `echo` {STARTS} times."
     ));
-    for mode in [Mode::Default, Mode::InterfaceOff] {
+    for (mode, goal) in [(Mode::Default, Some(1.1)), (Mode::InterfaceOff, None)] {
         let rounds = bench.scaled(STARTS);
         let results = measure_in_turn(rounds, &mut bench.both(), |init, _, figures| {
             let output = read_output(mode.command(init, 0, &["/bin/echo"]), 1)?;
@@ -84,13 +84,8 @@ fn start(bench: &Bench, report: &mut Report) -> Result<()> {
             Ok(())
         })?;
 
-        let label = mode.label(IMAGE.ordinary);
-        report.record(Case::cost(&label, "ms"), &results, "ms");
-        if !bench.has_older_binary() {
-            let delay = results[0].rounds("ms").median() - results[1].rounds("ms").median();
-            let figure = format!("{label}, ms later than tini");
-            report.at_most(&figure, 1.0, delay.max(0.0));
-        }
+        let case = Case::cost(mode.label(IMAGE.ordinary), "ms");
+        report.record(case.ratio_goal(TINI, goal), &results, "ms");
     }
     Ok(())
 }
@@ -98,10 +93,9 @@ fn start(bench: &Bench, report: &mut Report) -> Result<()> {
 fn memory(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(format!(
         "While memory is read, the program sleeps. Before that, `/readyz` and `/metrics` are \
-         requested {PROBES} times each. Resident memory includes the mapped parts of the binary \
-         and of libraries; anonymous memory excludes them."
+         requested {PROBES} times each."
     ));
-    for (mode, goal) in [(Mode::Default, 1.5), (Mode::InterfaceOff, 0.3)] {
+    for mode in [Mode::Default, Mode::InterfaceOff] {
         let rounds = bench.scaled(ROUNDS);
         let results = measure_in_turn(rounds, &mut bench.both(), |init, _, figures| {
             let port = free_port();
@@ -115,8 +109,7 @@ fn memory(bench: &Bench, report: &mut Report) -> Result<()> {
             }
 
             machine::pause(Duration::from_secs(1));
-            figures.add("anonymous", megabytes(usage::anonymous(process.pid())?));
-            figures.add("resident", megabytes(usage::resident(process.pid())?));
+            figures.add_memory("resident", Memory::of(process.pid())?);
             process.signal(Signal::SIGTERM);
             process.end();
             Ok(())
@@ -124,9 +117,6 @@ fn memory(bench: &Bench, report: &mut Report) -> Result<()> {
 
         let resident = Case::cost(mode.label("Resident memory"), "MB");
         report.record(resident, &results, "resident");
-        // tini has only a few pages of anonymous memory, so a ratio to it would say little.
-        let anonymous = Case::cost(mode.label("Anonymous memory"), "MB").goal(goal);
-        report.record(anonymous, &results[..bench.images().len()], "anonymous");
     }
     Ok(())
 }
@@ -151,7 +141,7 @@ fn output(bench: &Bench, report: &mut Report) -> Result<()> {
         Ok(())
     })?;
     let case = Case::rate(Mode::Tee.label("Output of the program"), "MB/s");
-    report.record(case.goal(200.0), &results, "rate");
+    report.record(case.ratio_goal(TINI, 0.9), &results, "rate");
     Ok(())
 }
 

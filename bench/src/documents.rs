@@ -1,4 +1,5 @@
-//! Writes the files of a run: the short page, its plots, and the page with the full tables.
+//! Writes the files of a run: the short page, its plots, the page with all other results, and the
+//! table of the front page.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,10 +8,11 @@ use anyhow::{Context, Result};
 
 use crate::origin::Origin;
 use crate::report::Report;
-use crate::{Image, headline, page, plot, write_file};
+use crate::{Image, front_page, headline, page, plot, root, write_file};
 
-/// The paths of the two pages.
+/// The paths of the pages.
 pub(crate) struct Documents {
+    front_page: PathBuf,
     short_page: PathBuf,
     full_page: PathBuf,
 }
@@ -19,42 +21,55 @@ impl Documents {
     /// The pages below `dir`, at the paths that they have in the repository.
     pub(crate) fn new(dir: PathBuf) -> Self {
         Self {
+            front_page: dir.join("README.md"),
             short_page: dir.join("docs/benchmarks.md"),
             full_page: dir.join("bench/results.md"),
         }
     }
 
-    /// Resets both pages, so that no older figure appears below the header of this run.
+    /// Resets both benchmark pages, so that no older figure appears below the header of this run.
     pub(crate) fn begin(&self, origin: &Origin) -> Result<()> {
         create(&self.short_page, &page::empty_short_page(origin))?;
-        create(&self.full_page, &page::empty_full_page(origin))
+        create(&self.full_page, &page::empty_full_page())
     }
 
-    /// Replaces the plot of an image, and its section on both pages.
+    /// Replaces the plot of an image, its section on both benchmark pages, and its row on the front page.
     pub(crate) fn write(&self, image: &Image, report: &Report, origin: &Origin) -> Result<()> {
         if !self.short_page.exists() {
             self.begin(origin)?;
         }
+        if !self.front_page.exists() {
+            create(&self.front_page, &read(&root().join("README.md"))?)?;
+        }
 
-        let headlines = headline::choose(&report.comparisons, image.ordinary)?;
+        let ordinary = report.ordinary.as_deref().unwrap_or(image.ordinary);
+        let headlines = headline::choose(&report.comparisons, ordinary)?;
         let plot = self.short_page.with_file_name(page::plot_path(image.name));
         create(&plot, &plot::svg(image.name, &headlines))?;
 
-        for (path, section) in [
-            (
-                &self.short_page,
-                page::short_section(image, &headlines, report),
-            ),
-            (&self.full_page, report.markdown(image.name)),
-        ] {
-            let old_text = fs::read_to_string(path)
-                .with_context(|| format!("cannot read {}", path.display()))?;
-            let text = page::replace_section(&old_text, image.name, &section, origin)
-                .with_context(|| format!("cannot update {}", path.display()))?;
-            write_file(path, text)?;
-        }
-        Ok(())
+        update(&self.short_page, |text| {
+            let section =
+                page::short_section(image, &headlines, report) + &page::separate_run(text, origin);
+            page::replace_section(text, image.name, &section)
+        })?;
+        update(&self.full_page, |text| {
+            let section = page::full_section(image, &headlines, report);
+            page::replace_section(text, image.name, &section)
+        })?;
+        update(&self.front_page, |text| {
+            front_page::replace_row(text, image.name, headlines[0].comparison)
+        })
     }
+}
+
+fn read(path: &Path) -> Result<String> {
+    fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// Replaces the text of a file with the result of `change`.
+fn update(path: &Path, change: impl FnOnce(&str) -> Result<String>) -> Result<()> {
+    let text = change(&read(path)?).with_context(|| format!("cannot update {}", path.display()))?;
+    write_file(path, text)
 }
 
 /// Writes a file, and creates its directory if that is missing.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 
 use crate::table::number;
+use crate::usage::{Memory, megabytes};
 
 /// Something that is measured, such as a running program.
 pub(crate) trait Subject {
@@ -16,12 +17,16 @@ pub(crate) trait Subject {
 #[derive(Clone, Default)]
 pub(crate) struct Figures {
     pub(crate) program: &'static str,
-    values: BTreeMap<&'static str, Vec<f64>>,
+    values: BTreeMap<&'static str, Rounds>,
 }
 
 /// The values of one figure from all rounds, in the order of the rounds.
-#[derive(Clone, Debug)]
-pub(crate) struct Rounds(Vec<f64>);
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rounds {
+    values: Vec<f64>,
+    /// For resident memory, the anonymous part of each value. Empty for other figures.
+    anonymous: Vec<f64>,
+}
 
 /// Measures each subject once per round, in turn, so that a change of the machine's speed affects
 /// all of them. Returns the figures of each subject.
@@ -55,11 +60,18 @@ impl Figures {
     }
 
     pub(crate) fn add(&mut self, name: &'static str, value: f64) {
-        self.values.entry(name).or_default().push(value);
+        self.values.entry(name).or_default().values.push(value);
+    }
+
+    /// Adds resident memory and its anonymous part, in megabytes.
+    pub(crate) fn add_memory(&mut self, name: &'static str, memory: Memory) {
+        let rounds = self.values.entry(name).or_default();
+        rounds.values.push(megabytes(memory.resident));
+        rounds.anonymous.push(megabytes(memory.anonymous));
     }
 
     pub(crate) fn rounds(&self, name: &str) -> Rounds {
-        Rounds::new(self.values.get(name).cloned().unwrap_or_default())
+        self.values.get(name).cloned().unwrap_or_default()
     }
 }
 
@@ -67,22 +79,25 @@ impl Figures {
 
 impl Rounds {
     pub(crate) fn new(values: Vec<f64>) -> Self {
-        Self(values)
+        Self {
+            values,
+            anonymous: Vec::new(),
+        }
     }
 
     /// The ratio of each round to the same round of another program. Both were measured within
     /// seconds, so a change of the machine's speed cancels out.
     pub(crate) fn divided_by(&self, other: &Self) -> Self {
         let ratios = self
-            .0
+            .values
             .iter()
-            .zip(&other.0)
+            .zip(&other.values)
             .map(|(ours, theirs)| ours / theirs);
-        Self(ratios.filter(|ratio| ratio.is_finite()).collect())
+        Self::new(ratios.filter(|ratio| ratio.is_finite()).collect())
     }
 
     fn sorted(&self) -> Vec<f64> {
-        let mut values = self.0.clone();
+        let mut values = self.values.clone();
         values.sort_by(f64::total_cmp);
         values
     }
@@ -113,24 +128,49 @@ impl Rounds {
 
     /// Formats the median with its unit, which may be empty.
     pub(crate) fn median_with(&self, unit: &str) -> String {
-        let text = format!("{} {unit}", number(self.median()));
-        text.trim_end().to_owned()
+        self.format(unit, "")
     }
 
     /// Formats the median with its unit, and the range in parentheses if the rounds differ.
     pub(crate) fn summary(&self, unit: &str) -> String {
-        let median = self.median_with(unit);
         let (lowest, highest) = self.range();
         if number(lowest) == number(highest) {
-            return median;
+            return self.median_with(unit);
         }
-        format!("{median} ({}–{})", number(lowest), number(highest))
+        self.format(unit, &format!(" ({}–{})", number(lowest), number(highest)))
+    }
+
+    fn format(&self, unit: &str, range: &str) -> String {
+        let median = format!("{} {unit}", number(self.median()));
+        let mut text = median.trim_end().to_owned() + range;
+        if !self.anonymous.is_empty() {
+            let anonymous = Self::new(self.anonymous.clone()).median();
+            text += &format!(", {} anonymous", number(anonymous));
+        }
+        text
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Rounds;
+    use super::{Figures, Memory, Rounds};
+
+    #[test]
+    fn memory_is_shown_as_resident_and_as_anonymous() {
+        let mut figures = Figures::of("tini");
+        for (resident, anonymous) in [(6_000_000, 1_000_000), (8_000_000, 2_000_000)] {
+            figures.add_memory(
+                "idle",
+                Memory {
+                    resident,
+                    anonymous,
+                },
+            );
+        }
+        let rounds = figures.rounds("idle");
+        assert_eq!(rounds.median_with("MB"), "7.00 MB, 1.50 anonymous");
+        assert_eq!(rounds.summary("MB"), "7.00 MB (6.00–8.00), 1.50 anonymous");
+    }
 
     #[test]
     fn summary_has_median_and_range() {

@@ -6,14 +6,15 @@ use crate::comparison::Comparison;
 
 /// A comparison on the short page.
 pub(crate) struct Headline<'a> {
-    /// Why the comparison is shown, such as `best` or `ordinary and worst`.
+    /// Why the comparison is shown, such as `best` or `ordinary and worst`. Empty for another
+    /// peer of a chosen case.
     pub(crate) role: String,
     pub(crate) comparison: &'a Comparison,
 }
 
 /// Returns the first comparison with the label `ordinary`, and then those with the highest and the
 /// lowest advantage. A tie is never the best case beside a clear win, but may be the worst one. A
-/// comparison with two roles is returned once.
+/// comparison with two roles is returned once. Each chosen case comes with all its peers.
 pub(crate) fn choose<'a>(all: &'a [Comparison], ordinary: &str) -> Result<Vec<Headline<'a>>> {
     let first = all
         .iter()
@@ -28,23 +29,25 @@ pub(crate) fn choose<'a>(all: &'a [Comparison], ordinary: &str) -> Result<Vec<He
         order.then(by_advantage(a, b))
     });
 
-    let mut headlines = vec![Headline {
-        role: "ordinary".to_owned(),
-        comparison: first,
-    }];
-    for (role, chosen) in [("best", best), ("worst", worst)] {
-        let Some(comparison) = chosen else {
+    let roles = [("ordinary", Some(first)), ("best", best), ("worst", worst)];
+    let mut headlines: Vec<Headline<'a>> = Vec::new();
+    for chosen in roles.iter().filter_map(|(_, chosen)| *chosen) {
+        if headlines
+            .iter()
+            .any(|shown| shown.comparison.has_case_of(chosen))
+        {
             continue;
-        };
-        let same = headlines
-            .iter_mut()
-            .find(|headline| std::ptr::eq(headline.comparison, comparison));
-        match same {
-            Some(headline) => headline.role = format!("{} and {role}", headline.role),
-            None => headlines.push(Headline {
-                role: role.to_owned(),
+        }
+        for comparison in all.iter().filter(|other| other.has_case_of(chosen)) {
+            let names: Vec<&str> = roles
+                .iter()
+                .filter(|(_, holder)| holder.is_some_and(|it| std::ptr::eq(it, comparison)))
+                .map(|(name, _)| *name)
+                .collect();
+            headlines.push(Headline {
+                role: names.join(" and "),
                 comparison,
-            }),
+            });
         }
     }
     Ok(headlines)
@@ -103,6 +106,20 @@ mod tests {
         ];
         let expected = ["ordinary: get", "best: pipelined", "worst: unlucky"];
         assert_eq!(chosen(&all), expected);
+    }
+
+    #[test]
+    fn chosen_case_comes_once_with_all_its_peers() {
+        let all = [
+            cost("get", &[2.0], &[8.0]),
+            cost("get", &[2.0], &[3.0]),
+            cost("get", &[2.0], &[1.0]),
+            cost("set", &[2.0], &[2.0]),
+        ];
+        assert_eq!(
+            chosen(&all),
+            ["ordinary and best: get", ": get", "worst: get"]
+        );
     }
 
     #[test]

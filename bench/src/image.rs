@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use crate::comparison::Case;
+use crate::exporters::Exporters;
 use crate::figures::{Subject, measure_in_turn};
 use crate::machine::{self, Layout};
 use crate::report::Report;
@@ -30,12 +31,11 @@ pub(crate) struct Image {
     pub(crate) packages: &'static [&'static str],
     /// Whether the program under test has a core of its own.
     pub(crate) pinned: bool,
-    /// Label of the typical case. The page shows it first, beside the main peer.
+    /// Label of the typical case. The page shows it first, beside the main peer, unless the report
+    /// names another case.
     pub(crate) ordinary: &'static str,
     /// One or two sentences on the method, for the short page.
     pub(crate) method: &'static str,
-    /// Goal for the size of the binary, in megabytes.
-    pub(crate) size_goal: f64,
     /// Groups of measurements by name, in the order in which they run.
     pub(crate) groups: &'static [(&'static str, Group)],
     pub(crate) soak: Option<Soak>,
@@ -66,6 +66,7 @@ pub(crate) struct Bench {
     /// in memory.
     dir: TempDir,
     pub(crate) open_files: u64,
+    pub(crate) exporters: Exporters,
 }
 
 // === impl Image ===
@@ -132,7 +133,7 @@ impl Image {
             figures.add("size", megabytes(file.len()));
             Ok(())
         })?;
-        let case = Case::cost(Case::SIZE, "MB").goal(self.size_goal);
+        let case = Case::cost(Case::SIZE, "MB");
         report.record(case, &results, "size");
         Ok(())
     }
@@ -149,6 +150,7 @@ impl Image {
             programs: self.compared_programs(options)?,
             dir,
             open_files: machine::raise_open_files(OPEN_FILES),
+            exporters: options.exporters.clone(),
         })
     }
 

@@ -24,9 +24,8 @@ pub(crate) const IMAGE: Image = Image {
     method: "Each program runs three members on loopback, with state on disk and its default Raft \
              election timeout: 450 ms for leader-elector and 1,000 ms for etcd. leader-elector \
              replicates each lease renewal; etcd keeps it only in its leader's memory. After a \
-             failure, an application also waits for the old lease to expire; the [full \
-             tables](../bench/results.md#leader-elector) have these times.",
-    size_goal: 8.0,
+             failure, an application also waits for the old lease to expire; the [other \
+             results](../bench/results.md#leader-elector) have these times.",
     groups: &[
         ("renewals", renewals::run),
         ("footprint", footprint::run),

@@ -1,30 +1,35 @@
 //! Compares `log-sidecar` with rsyslog, which also reads log files and writes them elsewhere.
 //!
-//! In reading order: `saver` has logs, log-sidecar and a store for them. The groups of measurements
-//! are `saving` (one large log), `many_files` (a drain of 1,000 and of 10,000 files), `memory`
-//! (following 10,100 files) and `old_archive` (a start beside two million objects).
+//! In reading order: `saver` has logs, log-sidecar and a store for them, and `rsyslog` runs the peer.
+//! The groups of measurements are `saving` (one large log), `many_files` (a drain of 1,000 and of
+//! 10,000 files), `memory` (following 10,100 files) and `old_archive` (a start beside two million
+//! objects).
 
 mod many_files;
 mod memory;
 mod old_archive;
+mod rsyslog;
 mod saver;
 mod saving;
 
 use crate::Image;
 
-const RSYSLOG: &str = "rsyslog";
-
 pub(crate) const IMAGE: Image = Image {
     name: "log-sidecar",
-    peer: (RSYSLOG, "rsyslogd"),
-    programs: &[("rsyslogd", "-v"), ("zstd", "-V"), ("openssl", "version")],
+    peer: ("rsyslog", "rsyslogd"),
+    programs: &[
+        ("rsyslogd", "-v"),
+        ("chrt", ""),
+        ("zstd", "-V"),
+        ("rclone", "version"),
+        ("openssl", "version"),
+    ],
     packages: &[testing::seaweed::PACKAGE],
     pinned: true,
-    ordinary: "Logs compressed and saved per CPU second",
-    method: "Each program saves a web server's log of 400 MB, on one core. The work differs: \
-             log-sidecar compresses with zstd and uploads to an S3 store on loopback, and rsyslog \
-             writes a local file with gzip at its fastest level.",
-    size_goal: 12.0,
+    ordinary: "CPU time to compress and upload 1 GB of logs",
+    method: "Each program compresses a web server's log of 400 MB with zstd, and uploads it to the \
+             same S3 store on loopback, on one core. rsyslog pipes its lines through `zstd -1` and \
+             `rclone rcat` with `omprog`, and all these processes count.",
     groups: &[
         ("saving", saving::run),
         ("many-files", many_files::run),

@@ -6,10 +6,11 @@
 //!
 //! - For measuring: `machine` assigns cores, `child` starts programs that never outlive the run,
 //!   `usage` reads CPU time and memory from /proc, `load` and `http` generate load, and `figures`
-//!   collects the values of all rounds.
+//!   collects the values of all rounds. `exporters` has the peers that the user supplies.
 //! - For the results: `report` has everything that was measured, and `headline` chooses the
-//!   ordinary, the best and the worst `comparison`. `page` and `plot` format these three, `table`
-//!   formats tables, `origin` says where the figures come from, and `documents` writes the files.
+//!   ordinary, the best and the worst `comparison`. `page` and `plot` format these three,
+//!   `front_page` puts the ordinary one into the README, `table` formats tables, `origin` says
+//!   where the figures come from, and `documents` writes the files.
 //!
 //! Timings are reported, never asserted: a run fails only on wrong responses.
 
@@ -23,7 +24,9 @@ mod child;
 mod comparison;
 mod container_init;
 mod documents;
+mod exporters;
 mod figures;
+mod front_page;
 mod headline;
 mod http;
 mod image;
@@ -49,6 +52,7 @@ use clap::Parser;
 use e2e::root;
 
 use documents::Documents;
+use exporters::Exporters;
 use image::{Bench, Image, Program};
 use machine::Layout;
 use origin::Origin;
@@ -67,8 +71,8 @@ const IMAGES: [&Image; 7] = [
 /// Time between two checks of a condition. Short, because the waiting time is often the result.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
-/// Benchmark images against the tools that they replace, and write docs/benchmarks.md and
-/// bench/results.md.
+/// Benchmark images against the tools that they replace, and write docs/benchmarks.md,
+/// bench/results.md and the table in README.md.
 #[derive(Parser, Clone, Default)]
 #[command(name = "cargo xtask bench")]
 struct Options {
@@ -104,6 +108,8 @@ struct Options {
     /// Write the pages below this directory [default: the repository, but not after a short run].
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
+    #[command(flatten)]
+    exporters: Exporters,
 }
 
 fn main() -> Result<()> {
@@ -116,7 +122,7 @@ fn main() -> Result<()> {
         image.check(&options)?;
     }
 
-    let origin = Origin::read(&images);
+    let origin = Origin::read(&images, &options.exporters);
     let documents = options.output_dir().map(Documents::new);
     if let Some(documents) = &documents
         && options.image.is_none()
@@ -131,8 +137,8 @@ fn main() -> Result<()> {
         let mut report = Report::default();
         let mut result = image.measure(&options, &layout, &mut report);
         // After an error, the report has the results up to there.
-        println!("\n## {}\n{}", image.name, report.markdown(image.name));
-        println!("### Goals\n\n{}", report.goals());
+        println!("\n## {}\n{}", image.name, report.markdown(image.name, &[]));
+        print!("{}{}", report.skipped(), report.goals());
         println!("{} took {} s\n", image.name, start.elapsed().as_secs());
 
         if let Some(documents) = &documents {

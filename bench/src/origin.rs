@@ -1,7 +1,9 @@
 //! Finds out where the figures of a run come from: commit, date, hardware and versions of peers.
 
+use std::path::Path;
 use std::process::Command;
 
+use crate::exporters::Exporters;
 use crate::{Image, machine, root};
 
 /// The files from which the images and the benchmarks are built, as pathspecs of git.
@@ -14,6 +16,7 @@ const SOURCES: [&str; 7] = [
     "Cargo.lock",
     ":!*.md",
 ];
+const UNKNOWN_VERSION: &str = "(version unknown)";
 
 /// The circumstances of a run.
 #[derive(Clone)]
@@ -27,15 +30,27 @@ pub(crate) struct Origin {
 
 impl Origin {
     /// Describes a run of these images that starts at this moment.
-    pub(crate) fn read(images: &[&Image]) -> Self {
+    pub(crate) fn read(images: &[&Image], exporters: &Exporters) -> Self {
         let mut versions = Vec::new();
         for image in images {
             for (program, flag) in image.programs.iter().filter(|(_, flag)| !flag.is_empty()) {
-                versions.push(format!("{program} {}", installed_version(program, flag)));
+                let path = machine::find(program).unwrap_or_default();
+                versions.push(format!("{program} {}", printed_version(&path, flag)));
             }
             for package in image.packages {
                 versions.push(package.replace("==", " "));
             }
+        }
+        if let Some(path) = &exporters.statsd_exporter {
+            versions.push(format!(
+                "statsd_exporter {}",
+                printed_version(path, "--version")
+            ));
+        }
+        if let Some(jar) = &exporters.jmx_agent {
+            let name = jar.file_name().unwrap_or_default().to_string_lossy();
+            let version = version_in(&name).unwrap_or(UNKNOWN_VERSION);
+            versions.push(format!("jmx_exporter {version}"));
         }
         versions.sort();
         versions.dedup();
@@ -91,13 +106,11 @@ fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
     output.status.success().then(|| text.trim().to_owned())
 }
 
-fn installed_version(program: &str, flag: &str) -> String {
-    let output = machine::find(program)
-        .ok()
-        .and_then(|path| Command::new(path).arg(flag).output().ok());
+fn printed_version(program: &Path, flag: &str) -> String {
+    let output = Command::new(program).arg(flag).output().ok();
     let bytes = output.map(|output| [output.stdout, output.stderr].concat());
     let text = String::from_utf8_lossy(bytes.as_deref().unwrap_or_default());
-    version_in(&text).unwrap_or("(version unknown)").to_owned()
+    version_in(&text).unwrap_or(UNKNOWN_VERSION).to_owned()
 }
 
 /// The first number with a dot in a text, or the first date such as 20221122, which GNU parallel
@@ -119,6 +132,7 @@ mod tests {
             ("GNU parallel 20221122\n(C) 2007-2022", Some("20221122")),
             ("Default: 10.\ncollectd 5.12.0.git, http", Some("5.12.0")),
             ("Redis server v=7.0.15 sha=00000000:0", Some("7.0.15")),
+            ("jmx_prometheus_javaagent-1.0.1.jar", Some("1.0.1")),
             ("unknown option", None),
         ] {
             assert_eq!(version_in(output), version);

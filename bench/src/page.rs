@@ -1,4 +1,4 @@
-//! Formats the short page for users and the page with the full tables, and replaces the section of
+//! Formats the short page for users and the page with all other results, and replaces the section of
 //! one image in either.
 
 use anyhow::{Context, Result};
@@ -14,35 +14,37 @@ const SHORT_INTRODUCTION: &str = "\
 # Benchmarks
 
 Each image and a peer do the same work on the same machine, in alternating rounds.
-Each table has the ordinary case, and the best and the worst ratio of [all comparisons](../bench/results.md).
+Each table has the ordinary case, the best ratio and the worst one. Another page has [all other results and the methods](../bench/results.md).
 
 Figures are medians. The ratio divides the image's figure by the peer's in each round, so that changes of the machine's speed cancel out.
 Parentheses give the range of the ratio, without the highest and the lowest 10 % of the rounds. A range that includes 1, or a difference below 3 %, is a tie. One MB is 1,000,000 bytes.
 
-**These replaced tools were not measured:** statsd_exporter, jmx_exporter, Fluent Bit, the Kubernetes leader-elector, dumb-init and catatonit.
+Ratios of memory compare resident memory. Its anonymous part excludes mapped files such as the binary, which the pods of a node share.
+
+**These replaced tools were not measured:** Fluent Bit, the Kubernetes leader-elector, dumb-init and catatonit.
 ";
 
 const FULL_INTRODUCTION: &str = "\
-# All benchmark results
+# More benchmark results
 
-[Benchmarks](../docs/benchmarks.md) explains the medians, ratios and ranges.
+[Benchmarks](../docs/benchmarks.md) has the ordinary, best and worst cases of the same runs, with commit and hardware, and explains the figures.
 ";
 
 /// The short page before any image is measured.
 pub(crate) fn empty_short_page(origin: &Origin) -> String {
-    empty_page(SHORT_INTRODUCTION, origin)
-}
-
-/// The page with the full tables before any image is measured.
-pub(crate) fn empty_full_page(origin: &Origin) -> String {
-    empty_page(FULL_INTRODUCTION, origin)
-}
-
-fn empty_page(introduction: &str, origin: &Origin) -> String {
-    let mut text = format!(
-        "{introduction}\n- Command: `cargo xtask bench`, which writes this page\n{}",
+    empty_page(format!(
+        "{SHORT_INTRODUCTION}\n- Command: `cargo xtask bench`, which writes this page\n{}",
         origin.list("")
-    );
+    ))
+}
+
+/// The page with all other results before any image is measured.
+pub(crate) fn empty_full_page() -> String {
+    empty_page(FULL_INTRODUCTION.to_owned())
+}
+
+fn empty_page(head: String) -> String {
+    let mut text = head;
     for image in IMAGES {
         let name = image.name;
         text += &format!("\n## {name}\n\nNot measured. Run `cargo xtask bench {name}`.\n");
@@ -59,48 +61,58 @@ pub(crate) fn plot_path(image: &str) -> String {
 pub(crate) fn short_section(image: &Image, headlines: &[Headline<'_>], report: &Report) -> String {
     let name = image.name;
     let mut table = Table::new(&["case", "figure", name, "peer", "ratio"]);
+    let mut above = None;
     for headline in headlines {
         let role = headline.role.clone();
-        table.row([role].into_iter().chain(headline.comparison.cells()));
+        table.row([role].into_iter().chain(headline.comparison.cells(above)));
+        above = Some(headline.comparison);
     }
 
     let mut text = format!(
-        "\n![Bar chart of the table for {name}]({})\n\n{}\n{}\n\n",
+        "\n![Chart of the ratios for {name}]({})\n\n{}\n{}\n\n",
         plot_path(name),
         table.markdown(),
         image.method
     );
+    text += report.skipped();
     if let Some(size) = report.median(Case::SIZE) {
         text += &format!("Size of the binary: {} MB. ", number(size));
     }
     text + &format!("Command: `cargo xtask bench {name}`.\n")
 }
 
-/// Replaces the text below an image's heading. If the run differs from the one that the head of the
-/// page describes, the section says how.
-pub(crate) fn replace_section(
-    page: &str,
-    image: &str,
-    section: &str,
-    origin: &Origin,
-) -> Result<String> {
+/// The text below an image's heading on the other page: all that the short page lacks.
+pub(crate) fn full_section(image: &Image, headlines: &[Headline<'_>], report: &Report) -> String {
+    let mut on_short_page = vec![Case::SIZE];
+    for headline in headlines {
+        on_short_page.push(&headline.comparison.case.label);
+    }
+    report.markdown(image.name, &on_short_page)
+}
+
+/// Says how a run differs from the one that the head of the short page describes, if it does.
+pub(crate) fn separate_run(page: &str, origin: &Origin) -> String {
+    let head = page.split("\n## ").next().unwrap_or_default();
+    let mut differences = origin.list(head);
+    if !differences.is_empty() {
+        differences.insert_str(0, "\nThis image was measured in a separate run:\n\n");
+    }
+    differences
+}
+
+/// Replaces the text below an image's heading.
+pub(crate) fn replace_section(page: &str, image: &str, section: &str) -> Result<String> {
     let heading = format!("\n## {image}\n");
     let (before, rest) = page.split_once(&heading).with_context(|| {
         format!("the heading \"## {image}\" is missing; `cargo xtask bench` writes a new page")
     })?;
     let after = rest.find("\n## ").map_or("", |next| &rest[next..]);
-
-    let head = before.split("\n## ").next().unwrap_or_default();
-    let mut differences = origin.list(head);
-    if !differences.is_empty() {
-        differences.insert_str(0, "\nThis image was measured in a separate run:\n\n");
-    }
-    Ok([before, &heading, section, &differences, after].concat())
+    Ok([before, &heading, section, after].concat())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{empty_short_page, replace_section, short_section};
+    use super::{empty_short_page, replace_section, separate_run, short_section};
     use crate::comparison::Case;
     use crate::origin::Origin;
     use crate::report::Report;
@@ -128,6 +140,7 @@ mod tests {
         ] {
             report.record(case, &results(values), "value");
         }
+        report.skip("dumb-init", "--dumb-init PATH", "It was a tie.");
         let image = Image {
             method: "Both start `echo`.",
             ..container_init::IMAGE
@@ -135,7 +148,7 @@ mod tests {
         let headlines = headline::choose(&report.comparisons, "Start").unwrap();
 
         let expected = "
-![Bar chart of the table for container-init](pictures/bench-container-init.svg)
+![Chart of the ratios for container-init](pictures/bench-container-init.svg)
 
 | case     | figure | container-init | peer             | ratio       |
 | -------- | ------ | -------------- | ---------------- | ----------- |
@@ -144,6 +157,8 @@ mod tests {
 | worst    | Memory | 6.00 MB        | tini: 1.50 MB    | 4.00, worse |
 
 Both start `echo`.
+
+**dumb-init was skipped:** it needs `--dumb-init PATH`. It was a tie.
 
 Size of the binary: 5.90 MB. Command: `cargo xtask bench container-init`.
 ";
@@ -154,8 +169,8 @@ Size of the binary: 5.90 MB. Command: `cargo xtask bench container-init`.
     fn section_replaces_only_itself() {
         let empty = empty_short_page(&origin());
         for image in ["ambassador-proxy", "log-sidecar", "workqueue-worker"] {
-            let first = replace_section(&empty, image, "\n### One\n", &origin()).unwrap();
-            let second = replace_section(&first, image, "\nTwo\n", &origin()).unwrap();
+            let first = replace_section(&empty, image, "\n### One\n").unwrap();
+            let second = replace_section(&first, image, "\nTwo\n").unwrap();
             let placeholder = format!("Not measured. Run `cargo xtask bench {image}`.");
             assert_eq!(second, empty.replace(&placeholder, "Two"));
         }
@@ -169,20 +184,14 @@ Size of the binary: 5.90 MB. Command: `cargo xtask bench container-init`.
             ..origin()
         };
         let empty = empty_short_page(&origin());
-        let page = replace_section(&empty, "log-sidecar", "\nText\n", &later).unwrap();
+        assert_eq!(separate_run(&empty, &origin()), "");
 
         let expected = "
-## log-sidecar
-
-Text
-
 This image was measured in a separate run:
 
 - Commit: `abc`, with changed sources
 - Hardware: 8 cores
-
-## metrics-adapter
 ";
-        assert!(page.contains(expected), "{page}");
+        assert_eq!(separate_run(&empty, &later), expected);
     }
 }

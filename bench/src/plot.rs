@@ -1,71 +1,100 @@
-//! Draws the comparisons of the short page as a bar chart in SVG.
+//! Draws the ratios of the short page as a bar chart in SVG. For costs and rates alike, a bar points
+//! to the right if the image is better. The figures themselves are only in the table.
 
+use std::cmp::Ordering;
+
+use crate::comparison::Comparison;
 use crate::headline::Headline;
-use crate::table::number;
 
 /// Width of the picture. All lengths are in pixels.
 const WIDTH: usize = 800;
 const MARGIN: usize = 14;
 /// Height of a line of text, or of a bar with its gap.
 const LINE: usize = 20;
-/// Height of a comparison: its title, two bars and a gap.
-const BLOCK: usize = 3 * LINE + 12;
-/// Where bars begin. The names of the programs stand to the left of it.
-const BAR_LEFT: usize = 150;
-/// Length of the longer bar of each pair.
-const BAR_LENGTH: f64 = 380.0;
+/// Height of a comparison: its title, its bar and a gap.
+const BLOCK: usize = 2 * LINE + 6;
+/// Where bars begin: the place at which both programs are equal.
+const CENTRE: usize = WIDTH / 2;
+/// Length of a bar for a factor of ten. The scale is logarithmic, and the same in all charts.
+const DECADE: f64 = 220.0;
+/// Bars end at this factor, so that they stay in the picture.
+const FACTOR_MAX: f64 = 55.0;
+/// The factors that are marked on each side of the centre.
+const TICKS: [f64; 4] = [2.0, 5.0, 10.0, 30.0];
 
-const IMAGE_COLOUR: &str = "#1f6fd0";
-const PEER_COLOUR: &str = "#9aa4af";
+const BETTER_COLOUR: &str = "#1f6fd0";
+const WORSE_COLOUR: &str = "#c8551b";
+const TIE_COLOUR: &str = "#9aa4af";
 
-/// Draws a pair of bars for each comparison. Each pair has its own scale, which begins at zero.
+/// Draws a bar for each comparison, and the scale below them.
 pub(crate) fn svg(image: &str, headlines: &[Headline<'_>]) -> String {
-    let height = MARGIN + headlines.len() * BLOCK;
+    let scale_top = MARGIN + headlines.len() * BLOCK;
+    let height = scale_top + 2 * LINE + MARGIN;
     // A picture cannot see the theme of the page around it, so it brings its own background.
     let mut text = format!(
-        r##"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="13" fill="#1f2328">
+        r##"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="13" fill="#1f2328" text-anchor="middle">
 <rect width="{WIDTH}" height="{height}" rx="8" fill="#f6f8fa"/>
 "##
     );
+    text += &scale(image, scale_top);
     for (index, headline) in headlines.iter().enumerate() {
-        text += &pair_of_bars(image, headline, MARGIN + index * BLOCK);
+        text += &bar(headline.comparison, MARGIN + index * BLOCK);
     }
     text + "</svg>\n"
 }
 
-/// Draws the title and the two bars of a comparison, from `top` downwards.
-fn pair_of_bars(image: &str, headline: &Headline<'_>, top: usize) -> String {
-    let comparison = headline.comparison;
-    let case = &comparison.case;
-    let better = if case.lower_is_better { "less" } else { "more" };
-    let mut text = format!(
-        "<text x=\"{MARGIN}\" y=\"{}\"><tspan font-weight=\"bold\">{}:</tspan> {} ({better} is better)</text>\n",
-        top + 12,
-        headline.role,
-        escape(&case.label)
-    );
-
-    let ours = comparison.ours.median();
-    let theirs = comparison.theirs.median();
-    for (name, value, colour, bar_top) in [
-        (image, ours, IMAGE_COLOUR, top + LINE),
-        (comparison.peer, theirs, PEER_COLOUR, top + 2 * LINE),
-    ] {
-        let length = (value / ours.max(theirs) * BAR_LENGTH).max(1.0) as usize;
-        text += &format!(
-            r#"<text x="{name_right}" y="{baseline}" text-anchor="end">{name}</text>
-<rect x="{BAR_LEFT}" y="{bar_top}" width="{length}" height="16" fill="{colour}"/>
-<text x="{value_left}" y="{baseline}">{value} {unit}</text>
-"#,
-            name_right = BAR_LEFT - 8,
-            baseline = bar_top + 13,
-            name = escape(name),
-            value_left = BAR_LEFT + length + 6,
-            value = number(value),
-            unit = escape(case.unit),
-        );
+/// Draws the grid down to `top`, and its labels from there downwards.
+fn scale(image: &str, top: usize) -> String {
+    let mut marks = vec![(CENTRE, "equal".to_owned())];
+    for factor in TICKS {
+        marks.push((position(factor), format!("{factor}×")));
+        marks.push((position(1.0 / factor), format!("{factor}×")));
     }
-    text
+
+    let mut text = String::new();
+    for (x, name) in marks {
+        text += &format!("<path d=\"M{x} {MARGIN}V{top}\" stroke=\"#dfe4e9\"/>\n");
+        text += &label(x, top + 4, &name);
+    }
+    text += &label(WIDTH / 4, top + LINE + 4, &format!("← {image} is worse"));
+    text + &label(
+        WIDTH * 3 / 4,
+        top + LINE + 4,
+        &format!("{image} is better →"),
+    )
+}
+
+/// Draws the title and the bar of a comparison, from `top` downwards.
+fn bar(comparison: &Comparison, top: usize) -> String {
+    let title = format!("{}, beside {}", comparison.case.label, comparison.peer);
+    let colour = match comparison.clear_advantage().total_cmp(&1.0) {
+        Ordering::Greater => BETTER_COLOUR,
+        Ordering::Less => WORSE_COLOUR,
+        Ordering::Equal => TIE_COLOUR,
+    };
+    let end = position(comparison.advantage());
+    format!(
+        "{}<rect x=\"{}\" y=\"{}\" width=\"{}\" height=\"16\" fill=\"{colour}\"/>\n",
+        label(CENTRE, top, &title),
+        end.min(CENTRE),
+        top + LINE,
+        end.abs_diff(CENTRE).max(2)
+    )
+}
+
+/// Where the bar for an advantage ends.
+fn position(advantage: f64) -> usize {
+    let decades = advantage.clamp(1.0 / FACTOR_MAX, FACTOR_MAX).log10();
+    (CENTRE as f64 + decades * DECADE).round() as usize
+}
+
+/// Draws a line of text that is centred on `x`.
+fn label(x: usize, top: usize, text: &str) -> String {
+    format!(
+        "<text x=\"{x}\" y=\"{}\">{}</text>\n",
+        top + 12,
+        escape(text)
+    )
 }
 
 /// Turns a text of a Markdown table into a text of XML.
@@ -73,4 +102,28 @@ fn escape(text: &str) -> String {
     text.replace('`', "")
         .replace('&', "&amp;")
         .replace('<', "&lt;")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::bar;
+    use crate::comparison::Case;
+    use crate::report::Report;
+    use crate::report::tests::results;
+
+    #[test]
+    fn better_is_to_the_right_for_costs_and_rates() {
+        for (case, values, left) in [
+            (Case::cost("Start", "ms"), [1.0, 10.0], 400),
+            (Case::rate("Output", "MB/s"), [10.0, 1.0], 400),
+            (Case::cost("Start", "ms"), [10.0, 1.0], 180),
+            (Case::rate("Output", "MB/s"), [1.0, 10.0], 180),
+        ] {
+            let mut report = Report::default();
+            report.record(case, &results(&values), "value");
+            let svg = bar(&report.comparisons[0], 0);
+            let expected = format!(r#"<rect x="{left}" y="20" width="220""#);
+            assert!(svg.contains(&expected), "{svg}");
+        }
+    }
 }

@@ -14,6 +14,10 @@ pub(crate) struct Report {
     tables: Vec<(String, Table)>,
     /// Paragraphs on the method.
     notes: Vec<String>,
+    /// Label of the ordinary case, if a supplied peer takes the place of the image's main peer.
+    pub(crate) ordinary: Option<String>,
+    /// A paragraph for each peer that was skipped.
+    skipped: String,
 }
 
 impl Default for Report {
@@ -24,6 +28,8 @@ impl Default for Report {
             goals: Table::new(&["figure", "goal", "measured", "result"]),
             tables: Vec::new(),
             notes: Vec::new(),
+            ordinary: None,
+            skipped: String::new(),
         }
     }
 }
@@ -69,6 +75,17 @@ impl Report {
         self.notes.push(text.into());
     }
 
+    /// Records that a peer was not measured, because `flag` was not given. `earlier_ratios` are
+    /// quoted in its place.
+    pub(crate) fn skip(&mut self, peer: &str, flag: &str, earlier_ratios: &str) {
+        self.skipped += &format!("**{peer} was skipped:** it needs `{flag}`. {earlier_ratios}\n\n");
+    }
+
+    /// The paragraphs on skipped peers.
+    pub(crate) fn skipped(&self) -> &str {
+        &self.skipped
+    }
+
     pub(crate) fn add_table(&mut self, title: &str, table: Table) {
         self.tables.push((title.to_owned(), table));
     }
@@ -95,17 +112,24 @@ impl Report {
 
     /// Formats the project's own goals, which are printed and do not belong in the manual.
     pub(crate) fn goals(&self) -> String {
-        self.goals.markdown()
+        if self.goals.is_empty() {
+            return String::new();
+        }
+        format!("### Goals\n\n{}\n", self.goals.markdown())
     }
 
-    /// Formats all tables and the method, each below a third-level heading.
-    pub(crate) fn markdown(&self, image: &str) -> String {
+    /// Formats all tables and the method, each below a third-level heading. Leaves out the cases
+    /// with the labels `omitted`.
+    pub(crate) fn markdown(&self, image: &str, omitted: &[&str]) -> String {
+        let is_shown = |case: &Case| !omitted.contains(&case.label.as_str());
         let mut compared = Table::new(&["figure", image, "peer", "ratio"]);
-        for comparison in &self.comparisons {
-            compared.row(comparison.cells());
+        let mut above = None;
+        for comparison in self.comparisons.iter().filter(|it| is_shown(&it.case)) {
+            compared.row(comparison.cells(above));
+            above = Some(comparison);
         }
         let mut without_peer = Table::new(&["figure", image]);
-        for (case, rounds) in &self.without_peer {
+        for (case, rounds) in self.without_peer.iter().filter(|(case, _)| is_shown(case)) {
             without_peer.row([case.label.clone(), rounds.summary(case.unit)]);
         }
 
@@ -170,13 +194,17 @@ pub(crate) mod tests {
 | ------ | -------- |
 | Output | 700 MB/s |
 ";
-        assert_eq!(report.markdown("init"), expected);
+        assert_eq!(report.markdown("init", &[]), expected);
+        assert_eq!(report.markdown("init", &["Start", "Output"]), "");
 
         let expected_goals = "\
+### Goals
+
 | figure               | goal         | measured | result      |
 | -------------------- | ------------ | -------- | ----------- |
 | Start, ratio to tini | at most 1.5  | 2.00     | **not met** |
 | Output, MB/s         | at least 200 | 700      | met         |
+
 ";
         assert_eq!(report.goals(), expected_goals);
     }

@@ -25,7 +25,6 @@ pub(crate) const IMAGE: Image = Image {
              and joins their JSON arrays, on one core. The peers are an nginx script and a Python \
              program with aiohttp. CPU time and memory are measured with 512 concurrent leaf \
              requests.",
-    size_goal: 8.0,
     groups: &[("fan-out", fan_out::run)],
     soak: None,
 };

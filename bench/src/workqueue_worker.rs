@@ -12,12 +12,11 @@ mod takeover;
 
 use crate::Image;
 
-const PARALLEL: &str = "GNU parallel";
 const CELERY_PACKAGE: &str = "celery[redis]==5.5.3";
 
 pub(crate) const IMAGE: Image = Image {
     name: "workqueue-worker",
-    peer: (PARALLEL, "parallel"),
+    peer: ("GNU parallel", "parallel"),
     programs: &[
         ("parallel", "--version"),
         ("xargs", "--version"),
@@ -28,10 +27,8 @@ pub(crate) const IMAGE: Image = Image {
     ordinary: "Time to run `cp` for each of 2,000 small files",
     method: "Each program runs two commands, or two persistent processes, at a time. The commands \
              do almost nothing, so the figures show the cost of the tool itself. workqueue-worker \
-             syncs each result to the disk; GNU parallel and `xargs` do not. The [full \
-             tables](../bench/results.md#workqueue-worker) also have the time for the takeover of \
-             a queue on Redis.",
-    size_goal: 12.0,
+             syncs each result to the disk; GNU parallel and plain `xargs` do not. The lower bound \
+             for that work is `xargs` with fsync, which runs `dd conv=fsync` in place of `cp`.",
     groups: &[
         ("commands", commands::run),
         ("persistent", persistent::run),

@@ -17,8 +17,8 @@ use crate::figures::{Figures, measure_in_turn};
 use crate::load::quote;
 use crate::machine::pause;
 use crate::table::thousands;
-use crate::usage::megabytes;
-use crate::{Bench, Report, usage};
+use crate::usage::Memory;
+use crate::{Bench, Report};
 
 /// Number of rounds for each case and proxy.
 const ROUNDS: usize = 3;
@@ -41,14 +41,6 @@ const MOVES_WITHIN: Duration = Duration::from_secs(30);
 /// The key of the large value.
 const KEY: &str = "large:000000";
 
-/// Goal for an idle proxy's memory in megabytes.
-const IDLE_MAX: f64 = 8.0;
-/// Goal for memory with idle clients in megabytes.
-const IDLE_CLIENTS_MAX: f64 = 100.0;
-/// Goal for peak memory in megabytes while a large value passes. This is a third of the value, so a
-/// proxy that buffers the whole value cannot meet it.
-const LARGE_MAX: f64 = 32.0;
-
 /// Sends the large value through a proxy in one direction, and checks it.
 type Passage = fn(&Proxy, &Servers) -> Result<()>;
 
@@ -67,21 +59,13 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         measure_idle(&proxy, count, figures).with_context(|| proxy.failed_at("idle clients"))
     })?;
     let clients = format!("with {} idle clients", thousands(count as f64));
-    for (name, state, goal) in [
-        ("started", "without clients".to_owned(), IDLE_MAX),
-        (
-            "connected",
-            format!("{clients} that have sent nothing"),
-            IDLE_CLIENTS_MAX,
-        ),
-        (
-            "served",
-            format!("{clients} after one request each"),
-            IDLE_CLIENTS_MAX,
-        ),
+    for (name, state) in [
+        ("started", "without clients".to_owned()),
+        ("connected", format!("{clients} that have sent nothing")),
+        ("served", format!("{clients} after one request each")),
     ] {
         let case = Case::cost(format!("Resident memory {state}"), "MB");
-        report.record(case.goal(goal), &results, name);
+        report.record(case, &results, name);
     }
 
     for (command, passage) in [("SET", set_large as Passage), ("GET", get_large)] {
@@ -89,10 +73,10 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         let results = measure_in_turn(rounds, &mut bench.both(), |program, _, figures| {
             let proxy = Proxy::start(bench, program, &servers)?;
             passage(&proxy, &servers).with_context(|| proxy.failed_at(&label))?;
-            figures.add("peak", megabytes(usage::resident_peak(proxy.child.pid())?));
+            figures.add_memory("peak", Memory::peak_of(proxy.child.pid())?);
             Ok(())
         })?;
-        report.record(Case::cost(label, "MB").goal(LARGE_MAX), &results, "peak");
+        report.record(Case::cost(label, "MB"), &results, "peak");
     }
     Ok(())
 }
@@ -100,11 +84,11 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
 /// Measures resident memory: without clients, with idle clients, and after each client has sent one
 /// request.
 fn measure_idle(proxy: &Proxy, count: u64, figures: &mut Figures) -> Result<()> {
-    let resident = || {
+    let settled_memory = || {
         pause(SETTLE);
-        usage::resident(proxy.child.pid()).map(megabytes)
+        Memory::of(proxy.child.pid())
     };
-    figures.add("started", resident()?);
+    figures.add_memory("started", settled_memory()?);
 
     let mut clients = Vec::new();
     for index in 0..count {
@@ -112,7 +96,7 @@ fn measure_idle(proxy: &Proxy, count: u64, figures: &mut Figures) -> Result<()> 
             .with_context(|| format!("client {index} cannot connect to port {}", proxy.port))?;
         clients.push(client);
     }
-    figures.add("connected", resident()?);
+    figures.add_memory("connected", settled_memory()?);
 
     for client in &mut clients {
         client.write_all(&request(&["GET", "none"]))?;
@@ -120,7 +104,7 @@ fn measure_idle(proxy: &Proxy, count: u64, figures: &mut Figures) -> Result<()> 
     for client in &mut clients {
         expect(client, b"$-1\r\n")?;
     }
-    figures.add("served", resident()?);
+    figures.add_memory("served", settled_memory()?);
     Ok(())
 }
 

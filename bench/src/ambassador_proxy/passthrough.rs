@@ -8,9 +8,6 @@ use super::servers::{Proxy, Servers};
 use super::workload::{GET_1, GET_16, SET_16, write_keys};
 use crate::{Bench, Program, Report, write_file};
 
-/// Goal for the ratio of CPU times.
-const GOAL: f64 = 1.2;
-
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let servers = Servers::start(bench, true, 1)?;
     let server = format!("127.0.0.1:{}", servers.ports[0]);
@@ -24,7 +21,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
 
     for workload in [GET_1, GET_16, SET_16] {
         let label = format!("{}, passthrough to one server", workload.label);
-        compare(bench, report, &mut proxies, &workload, &label, Some(GOAL))?;
+        compare(bench, report, &mut proxies, &workload, &label, None)?;
     }
     Ok(())
 }

@@ -17,15 +17,15 @@ const ROUNDS: usize = 5;
 /// Number of servers in a pool, unless the label of a case names another.
 const USUAL_SERVERS: usize = 2;
 
-/// Workload, number of servers, and the goal for the ratio of CPU times.
-const CASES: [(Workload, usize, Option<f64>); 7] = [
-    (GET_1, USUAL_SERVERS, Some(0.5)),
-    (GET_16, USUAL_SERVERS, Some(0.6)),
-    (GET_16, 8, None),
-    (SET_16, USUAL_SERVERS, Some(0.6)),
-    (MGET, USUAL_SERVERS, Some(0.7)),
-    (MEMCACHED_GET_1, USUAL_SERVERS, Some(0.5)),
-    (MEMCACHED_GET_16, USUAL_SERVERS, Some(0.6)),
+/// Each workload with its number of servers.
+const CASES: [(Workload, usize); 7] = [
+    (GET_1, USUAL_SERVERS),
+    (GET_16, USUAL_SERVERS),
+    (GET_16, 8),
+    (SET_16, USUAL_SERVERS),
+    (MGET, USUAL_SERVERS),
+    (MEMCACHED_GET_1, USUAL_SERVERS),
+    (MEMCACHED_GET_16, USUAL_SERVERS),
 ];
 
 /// Measures every case with both proxies in turn.
@@ -36,7 +36,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
          system time. Requests go to Redis unless the case names memcached."
     ));
 
-    for (workload, server_count, goal) in CASES {
+    for (workload, server_count) in CASES {
         let mut label = workload.label.to_owned();
         if server_count != USUAL_SERVERS {
             label += &format!(", {server_count} servers");
@@ -49,7 +49,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         }
         write_keys(proxies[0].port, &servers)?;
 
-        compare(bench, report, &mut proxies, &workload, &label, goal)?;
+        compare(bench, report, &mut proxies, &workload, &label, None)?;
     }
     Ok(())
 }

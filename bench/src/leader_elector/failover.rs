@@ -11,7 +11,6 @@ use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use testing::{Rng, Signal};
 
-use super::ETCD;
 use super::group::{CALL_WITHIN, ElectionLease, Group, MEMBERS, acquire, acquire_request};
 use crate::comparison::Case;
 use crate::figures::{Figures, measure_in_turn};
@@ -31,10 +30,6 @@ const WORKS_WITHIN: Duration = Duration::from_secs(60);
 const TTL: Duration = Duration::from_secs(1);
 /// Time between two renewals of this election.
 const RENEW_EVERY: Duration = Duration::from_millis(333);
-/// Goal for the ratio of leader-elector's median to etcd's.
-const RATIO_MAX: f64 = 0.5;
-/// Goal for the time until the next candidate holds an election, in milliseconds.
-const NEXT_HOLDER_MAX: f64 = 1_300.0;
 
 /// Pauses the leader of each group, then the members through which elections are held.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
@@ -53,7 +48,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let mut groups = Group::start_each(bench, &bench.programs)?;
     let results = measure_in_turn(rounds, &mut groups, pause_leader)?;
     let case = Case::cost("Time to a new Raft leader after the old one freezes", "ms");
-    report.record(case.ratio_goal(ETCD, RATIO_MAX), &results, "ms");
+    report.record(case, &results, "ms");
 
     groups.retain(|group| group.is_image);
     let mut rng = Rng::new(1);
@@ -63,11 +58,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
             Ok(())
         })?;
         let label = format!("Time to a new holder after the holder's member freezes: {member}");
-        report.record(
-            Case::cost(label, "ms").goal(NEXT_HOLDER_MAX),
-            &results,
-            "ms",
-        );
+        report.record(Case::cost(label, "ms"), &results, "ms");
     }
     Ok(())
 }

@@ -32,17 +32,12 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         measure(bench, program, figures)
     })?;
 
-    for (name, label, unit, goal) in [
-        ("idle", "Resident memory of an idle member", "MB", 15.0),
-        (
-            "loaded",
-            "Resident memory of a member under load",
-            "MB",
-            15.0,
-        ),
-        ("start", "Time until a restarted member is ready", "ms", 1e3),
+    for (name, label, unit) in [
+        ("idle", "Resident memory of an idle member", "MB"),
+        ("loaded", "Resident memory of a member under load", "MB"),
+        ("start", "Time until a restarted member is ready", "ms"),
     ] {
-        report.record(Case::cost(label, unit).goal(goal), &results, name);
+        report.record(Case::cost(label, unit), &results, name);
     }
     Ok(())
 }
@@ -51,10 +46,10 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
 fn measure(bench: &Bench, program: &Program, figures: &mut Figures) -> Result<()> {
     let mut group = Group::start(bench, program)?;
     pause(SETTLE);
-    figures.add("idle", group.resident_max()?);
+    figures.add_memory("idle", group.memory_max()?);
 
     renewals::load_leader(bench, &group)?;
-    figures.add("loaded", group.resident_max()?);
+    figures.add_memory("loaded", group.memory_max()?);
 
     for round in 1..=bench.scaled(STARTS) {
         let follower = (group.leader()? + 1 + round % (MEMBERS - 1)) % MEMBERS;

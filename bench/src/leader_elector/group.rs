@@ -11,6 +11,7 @@ use testing::{Child, Signal, free_port};
 
 use crate::figures::Subject;
 use crate::http::{Client, request};
+use crate::usage::Memory;
 use crate::{Bench, Program, child, until, usage, write_file};
 
 /// Number of members in a group.
@@ -182,13 +183,13 @@ impl Group {
         self.pids().map(usage::cpu).sum()
     }
 
-    /// Resident memory, in megabytes, of the member that uses most.
-    pub(super) fn resident_max(&self) -> Result<f64> {
-        let all = self
-            .pids()
-            .map(usage::resident)
-            .collect::<Result<Vec<u64>>>()?;
-        Ok(usage::megabytes(all.into_iter().max().unwrap_or(0)))
+    /// The memory of the member that uses most.
+    pub(super) fn memory_max(&self) -> Result<Memory> {
+        let mut highest = Memory::default();
+        for pid in self.pids() {
+            highest = highest.max(Memory::of(pid)?);
+        }
+        Ok(highest)
     }
 
     /// The ends of all members' logs, for an error message.

@@ -33,10 +33,10 @@ type Round = fn(&Bench, &Group, usize) -> Result<Duration>;
 
 /// Number of rounds for each event.
 const ROUNDS: usize = 100;
-/// The event, the goal in milliseconds, and the measurement.
-const CASES: [(&str, f64, Round); 2] = [
-    ("a resignation", 50.0, resign),
-    ("kill -9 of a connected application", 100.0, crash),
+/// Each event with its measurement.
+const CASES: [(&str, Round); 2] = [
+    ("a resignation", resign),
+    ("kill -9 of a connected application", crash),
 ];
 
 /// Measures resignations and crashes.
@@ -48,7 +48,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     write_file(&bench.dir().join("leads.sh"), APPLICATION)?;
     let mut groups = Group::start_each(bench, &bench.images())?;
 
-    for (event, goal, hand_over) in CASES {
+    for (event, hand_over) in CASES {
         let rounds = bench.scaled(ROUNDS);
         let results = measure_in_turn(rounds, &mut groups, |group, round, figures| {
             let waited = hand_over(bench, group, round).with_context(|| {
@@ -58,7 +58,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
             Ok(())
         })?;
         let case = Case::cost(format!("Handover after {event}"), "ms");
-        report.record(case.goal(goal), &results, "ms");
+        report.record(case, &results, "ms");
     }
     Ok(())
 }

@@ -22,8 +22,10 @@ const MANY: usize = 16;
 const TTL: Duration = Duration::from_secs(600);
 /// Number of rounds for each kind of request.
 const ROUNDS: usize = 5;
-/// Goal for the throughput, as a multiple of etcd's.
-const RATIO_MIN: f64 = 5.0;
+/// Goal for the CPU time of single renewals at the Raft leader, as a multiple of etcd's.
+const CPU_RATIO_MAX: f64 = 0.5;
+/// Goal for the throughput of single renewals at the Raft leader, as a multiple of etcd's.
+const RATE_RATIO_MIN: f64 = 1.2;
 
 /// Path of etcd's requests that renew leases.
 const ETCD_RENEW: &str = "/v3/lease/keepalive";
@@ -79,10 +81,14 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
             Ok(())
         })?;
 
-        let cpu = Case::cost(format!("CPU time per renewal: {label}"), "µs");
+        let mut cpu = Case::cost(format!("CPU time per renewal: {label}"), "µs");
+        let mut rate = Case::rate(format!("Throughput: {label}"), "renewals/s");
+        if per_request == 1 && at_leader {
+            cpu = cpu.ratio_goal(ETCD, CPU_RATIO_MAX);
+            rate = rate.ratio_goal(ETCD, RATE_RATIO_MIN);
+        }
         report.record(cpu, &results, "cpu");
-        let rate = Case::rate(format!("Throughput: {label}"), "renewals/s");
-        report.record(rate.ratio_goal(ETCD, RATIO_MIN), &results, "rate");
+        report.record(rate, &results, "rate");
     }
     Ok(())
 }

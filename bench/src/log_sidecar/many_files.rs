@@ -16,8 +16,6 @@ const COUNTS: [usize; 2] = [1_000, 10_000];
 const LINES: usize = 30;
 /// Number of rounds for each number of files.
 const ROUNDS: usize = 3;
-/// Ten times the files may cost this many times the CPU time.
-const RATIO_MAX: f64 = 12.0;
 /// The two drains of a round: the files that they find, and the lines that were added to each.
 const DRAINS: [(&str, Range<usize>); 2] = [
     ("new files", 0..LINES),
@@ -45,14 +43,10 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     }
 
     for (name, _) in DRAINS {
-        let mut medians = Vec::new();
         for (count, results) in counts.into_iter().zip(&results_by_count) {
             let label = format!("CPU time to drain {} {name}", thousands(count as f64));
             report.record(Case::cost(label, "s"), results, name);
-            medians.push(results[0].rounds(name).median());
         }
-        let figure = format!("CPU time to drain ten times as many {name}, ratio");
-        report.at_most(&figure, RATIO_MAX, medians[1] / medians[0]);
     }
     Ok(())
 }

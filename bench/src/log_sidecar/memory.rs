@@ -9,8 +9,8 @@ use crate::comparison::Case;
 use crate::figures::measure_in_turn;
 use crate::machine::pause;
 use crate::table::thousands;
-use crate::usage::megabytes;
-use crate::{Bench, Program, Report, child, until, usage};
+use crate::usage::Memory;
+use crate::{Bench, Program, Report, child, until};
 
 /// Number of files that are not written to while memory is measured.
 const IDLE: usize = 10_000;
@@ -29,22 +29,22 @@ const SAVED_WITHIN: Duration = Duration::from_mins(3);
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let files = bench.scaled(IDLE) + ACTIVE;
     report.note(format!(
-        "The memory with many files is the highest anonymous resident memory (`RssAnon`) while \
+        "The memory with many files is the highest while \
          {ACTIVE} of the files are written to, with `cut: {{age: 1s}}`."
     ));
 
     let rounds = bench.scaled(ROUNDS);
     let results = measure_in_turn(rounds, &mut bench.images(), |program, _, figures| {
-        figures.add("memory", peak_memory(bench, program, files)?);
+        figures.add_memory("memory", peak_memory(bench, program, files)?);
         Ok(())
     })?;
-    let label = format!("Anonymous memory with {} files", thousands(files as f64));
-    report.record(Case::cost(label, "MB").goal(26.0), &results, "memory");
+    let label = format!("Resident memory with {} files", thousands(files as f64));
+    report.record(Case::cost(label, "MB"), &results, "memory");
     Ok(())
 }
 
-/// Returns the highest memory in megabytes while some of the files are written to.
-fn peak_memory(bench: &Bench, program: &Program, files: usize) -> Result<f64> {
+/// Returns the highest memory while some of the files are written to.
+fn peak_memory(bench: &Bench, program: &Program, files: usize) -> Result<Memory> {
     let saver = Saver::in_memory(bench, program, "cut: {age: 1s}")?;
     for file in 0..files {
         saver.append(file, &format!("line {file}\n"))?;
@@ -62,14 +62,14 @@ fn peak_memory(bench: &Bench, program: &Program, files: usize) -> Result<f64> {
     .with_context(|| format!("the log of log-sidecar ends: {}", child::log_tail(&sidecar)))?;
 
     let lines = "a line of an active file\n".repeat(40);
-    let mut peak = 0;
+    let mut peak = Memory::default();
     for _ in 0..bench.scaled(WRITES) {
         for file in 0..ACTIVE {
             saver.append(file, &lines)?;
         }
         pause(WRITE_EVERY);
-        peak = peak.max(usage::anonymous(sidecar.pid())?);
+        peak = peak.max(Memory::of(sidecar.pid())?);
     }
 
-    Ok(megabytes(peak))
+    Ok(peak)
 }

@@ -14,8 +14,8 @@ use anyhow::Result;
 use super::saver::Saver;
 use crate::comparison::Case;
 use crate::figures::measure_in_turn;
-use crate::usage::megabytes;
-use crate::{Bench, Program, Report, child, until, usage};
+use crate::usage::Memory;
+use crate::{Bench, Program, Report, child, until};
 use store::Store;
 
 const PREFIX: &str = "logs/dt={date}";
@@ -35,19 +35,19 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         let results = measure_in_turn(rounds, &mut bench.images(), |program, _, figures| {
             let (elapsed, peak_memory) = restart(bench, program, keeps_journal)?;
             figures.add("time", elapsed.as_secs_f64());
-            figures.add("memory", megabytes(peak_memory));
+            figures.add_memory("memory", peak_memory);
             Ok(())
         })?;
         let label = format!("Time to the first upload to an old archive, {case} a journal");
-        report.record(Case::cost(label, "s").goal(5.0), &results, "time");
-        let label = format!("Peak memory with an old archive, {case} a journal");
-        report.record(Case::cost(label, "MB").goal(48.0), &results, "memory");
+        report.record(Case::cost(label, "s"), &results, "time");
+        let label = format!("Peak resident memory with an old archive, {case} a journal");
+        report.record(Case::cost(label, "MB"), &results, "memory");
     }
     Ok(())
 }
 
-/// Returns the time from the start to the first upload, and the peak resident memory in bytes.
-fn restart(bench: &Bench, program: &Program, keeps_journal: bool) -> Result<(Duration, u64)> {
+/// Returns the time from the start to the first upload, and the peak memory.
+fn restart(bench: &Bench, program: &Program, keeps_journal: bool) -> Result<(Duration, Memory)> {
     let store = Store::start();
     let endpoint = store.endpoint();
     let settings = format!(
@@ -76,5 +76,5 @@ fn restart(bench: &Bench, program: &Program, keeps_journal: bool) -> Result<(Dur
         child::ensure_running(&mut sidecar)?;
         Ok((store.bucket().counts.uploads > 0).then_some(()))
     })?;
-    Ok((started.elapsed(), usage::resident_peak(sidecar.pid())?))
+    Ok((started.elapsed(), Memory::peak_of(sidecar.pid())?))
 }

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 use testing::{Child, Rng, free_port, http, seaweed};
 
+use crate::usage::Memory;
 use crate::{Bench, Program, child, until, usage, write_file};
 
 /// Time limit for a drain. log-sidecar gets the same time as `--grace`.
@@ -30,8 +31,7 @@ pub(super) struct Saver<'b> {
 pub(super) struct Cost {
     pub(super) cpu: Duration,
     pub(super) elapsed: Duration,
-    /// Peak resident memory in bytes.
-    pub(super) peak_memory: u64,
+    pub(super) peak_memory: Memory,
 }
 
 /// Starts an S3 store. Returns its process and its port.
@@ -162,10 +162,10 @@ impl<'b> Saver<'b> {
         let cpu_before = usage::cpu_of_ended()?;
         let mut child = Child::start(self.command(&words));
 
-        let mut peak_memory = 0;
+        let mut peak_memory = Memory::default();
         until("`log-sidecar drain` to exit", DRAINED_WITHIN, || {
-            // The kernel discards the peak when the process exits, so the last reading counts.
-            peak_memory = usage::resident_peak(child.pid()).unwrap_or(peak_memory);
+            // The kernel discards the peak when the process exits, so it is read until then.
+            peak_memory = peak_memory.max(Memory::peak_of(child.pid()).unwrap_or_default());
             Ok((!child.is_running()).then_some(()))
         })?;
         let elapsed = start.elapsed();

@@ -1,15 +1,16 @@
-//! Generates statsd load: prepared datagrams, a thousand in each system call, as fast as the kernel
-//! accepts them. Sending costs less CPU than reading, so that the program that reads is the
-//! bottleneck.
+//! Generates statsd load: prepared datagrams, at a steady rate or in a burst. A burst has a thousand
+//! datagrams in each system call. Sending then costs less CPU than reading, so that the program that
+//! reads is the bottleneck.
 
 use std::io::IoSlice;
 use std::net::{Ipv4Addr, UdpSocket};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, sendmmsg};
 
 use super::socket;
+use crate::machine::pause;
 use crate::until;
 
 /// Number of datagrams in a batch.
@@ -48,6 +49,27 @@ impl Batch {
             datagrams,
             lines_per_datagram,
         }
+    }
+
+    /// Sends `lines` lines at a steady rate, and waits until all of them have been read.
+    pub(super) fn pace(&self, port: u16, lines: usize, lines_per_second: usize) -> Result<()> {
+        /// Number of datagrams between two pauses. A pause for each would be too short for the kernel.
+        const DATAGRAMS_AT_ONCE: usize = 50;
+
+        let socket = connected(port)?;
+        let count = lines / self.lines_per_datagram;
+        let start = Instant::now();
+        for (index, datagram) in self.datagrams.iter().cycle().take(count).enumerate() {
+            socket
+                .send(datagram)
+                .with_context(|| format!("cannot send statsd lines to UDP port {port}"))?;
+            if index.is_multiple_of(DATAGRAMS_AT_ONCE) {
+                let lines_sent = index * self.lines_per_datagram;
+                let due = Duration::from_secs_f64(lines_sent as f64 / lines_per_second as f64);
+                pause(due.saturating_sub(start.elapsed()));
+            }
+        }
+        await_read(port)
     }
 
     /// Sends at least `lines` lines, in whole batches and without waiting for the reader. Then

@@ -1,81 +1,135 @@
-//! Starts a JVM with beans, and the JDK's own client that reads them as a scrape does. Both are
-//! compiled for each run, from the sources that the image's tests use.
+//! Starts a Java application whose beans are exported by metrics-adapter or by the agent of
+//! `jmx_exporter`. The application is compiled from the source that the image's tests use.
 
-use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use serde_json::Value;
-use testing::Child;
+use anyhow::{Result, ensure};
+use testing::{Child, free_port};
 
-use crate::machine::{find, list};
-use crate::{Bench, child, root, until};
+use super::programs::{ANY_PORTS, count, scrape};
+use crate::machine::find;
+use crate::usage::Memory;
+use crate::{Bench, Program, child, root, until, usage, write_file};
 
+/// Number of attributes of each bean.
+pub(super) const ATTRIBUTES: usize = 8;
 /// Time limit from the start of the JVM until all beans are registered.
 const READY_WITHIN: Duration = Duration::from_secs(60);
+/// The rules of both exporters: one series for each attribute of the generated beans.
+const RULES: &str = r#"includeObjectNames: ["load:*"]
+rules:
+- pattern: load<type=Generated, name=bean-(\d+)><>(\w+)
+  name: bench_value
+  labels: {bean: "$1", attr: "$2"}
+  type: GAUGE
+"#;
 
-/// A running JVM with generated beans. Each bean has 8 attributes.
-pub(super) struct Beans {
-    pub(super) child: Child,
-    /// Port of the JVM's RMI registry.
-    pub(super) port: u16,
-    classes: PathBuf,
+/// A running JVM with generated beans, and their exporter.
+pub(super) struct Application {
+    jvm: Child,
+    /// metrics-adapter; `None` if the agent runs inside the JVM.
+    sidecar: Option<Child>,
+    /// Port of `/metrics`.
+    port: u16,
+    beans: usize,
 }
 
-// === impl Beans ===
+// === impl Application ===
 
-impl Beans {
-    /// Compiles the sources, starts a JVM and waits until all beans are registered.
-    pub(super) fn start(bench: &Bench, count: usize) -> Result<Self> {
-        let classes = bench.dir().join("classes");
-        let sources = root().join("images/metrics-adapter/tests/java");
+impl Application {
+    /// Compiles the application, for all later starts.
+    pub(super) fn compile(bench: &Bench) -> Result<()> {
         let mut javac = Command::new(find("javac")?);
-        javac.arg("-nowarn").arg("-d").arg(&classes);
-        child::run(javac.args(["Beans.java", "Client.java"].map(|name| sources.join(name))))?;
-        let arguments = format!("-cp {} Beans --port 0 --beans {count}", classes.display());
-        let rest = &bench.layout.rest;
-        let mut child = child::start(&find("java")?, &arguments, rest, bench.dir());
-        let port = until("the JVM to register its beans", READY_WITHIN, || {
-            child::ensure_running(&mut child)?;
-            let log = child.log();
-            Ok(log
-                .iter()
-                .find_map(|line| line.strip_prefix("ready ")?.parse().ok()))
-        })?;
+        javac.args(["-nowarn", "-d", "classes"]);
+        javac.arg(root().join("images/metrics-adapter/tests/java/Beans.java"));
+        child::run(javac.current_dir(bench.dir())).map(drop)
+    }
 
+    /// Starts a JVM and its exporter: a binary of the image, or the agent's jar.
+    pub(super) fn start(bench: &Bench, exporter: &Program, beans: usize) -> Result<Self> {
+        let port = free_port();
+        let rules = bench.dir().join("rules.yml");
+        if !exporter.is_image {
+            write_file(&rules, RULES)?;
+            let jar = exporter.path.display();
+            let agent = format!("-javaagent:{jar}=127.0.0.1:{port}:rules.yml");
+            let jvm = start_jvm(bench, &[agent], beans)?;
+            return Ok(Self {
+                jvm,
+                sidecar: None,
+                port,
+                beans,
+            });
+        }
+
+        let jmx_port = free_port();
+        let jvm = start_jvm(bench, &remote_options(jmx_port), beans)?;
+        write_file(&rules, format!("hostPort: 127.0.0.1:{jmx_port}\n{RULES}"))?;
+        let arguments = format!("{ANY_PORTS} jmx_exporter 127.0.0.1:{port} rules.yml");
+        let mut sidecar = child::start(&exporter.path, &arguments, &bench.layout.all, bench.dir());
+        child::await_listening(&mut sidecar, port)?;
         Ok(Self {
-            child,
+            jvm,
+            sidecar: Some(sidecar),
             port,
-            classes,
+            beans,
         })
     }
 
-    /// Runs the JDK's client for some rounds, on the cores of the program under test. Returns an
-    /// object for each round, with `ms`, `since_start_ms`, `cpu_ms`, `rss_kib` and `attributes`.
-    /// The client requests the list of a bean's attributes only once, as metrics-adapter does.
-    pub(super) fn client(&self, bench: &Bench, rounds: usize) -> Result<Vec<Value>> {
-        let mut client = Command::new("setpriv");
-        client
-            .args([
-                "--pdeathsig",
-                "KILL",
-                "taskset",
-                "-c",
-                &list(&bench.layout.tested),
-            ])
-            .arg(find("java")?)
-            .arg("-cp")
-            .arg(&self.classes)
-            .args(["Client", &format!("127.0.0.1:{}", self.port)])
-            .args(["--rounds", &rounds.to_string()])
-            .arg("--cache-infos");
-        let text = child::run(&mut client)?;
-        text.lines()
-            .map(serde_json::from_str)
-            .collect::<Result<_, _>>()
-            .with_context(|| {
-                format!("the JDK's client must print lines of JSON, but printed: {text}")
-            })
+    /// Requests `/metrics`, and checks that the response has every attribute.
+    pub(super) fn scrape(&self) -> Result<()> {
+        let page = scrape(self.port, self.sidecar.as_ref().unwrap_or(&self.jvm))?;
+        let found = count(&page, "bench_value{");
+        let attributes = self.beans * ATTRIBUTES;
+        ensure!(
+            found == attributes,
+            "/metrics has {found} of the JVM's {attributes} attributes"
+        );
+        Ok(())
     }
+
+    /// CPU time of the JVM and the sidecar so far. It includes compiler threads that have exited.
+    pub(super) fn cpu(&self) -> Result<Duration> {
+        self.pids().map(usage::cpu_since_start).sum()
+    }
+
+    /// Peak memory of the JVM plus that of the sidecar.
+    pub(super) fn peak_memory(&self) -> Result<Memory> {
+        self.pids().map(Memory::peak_of).sum()
+    }
+
+    fn pids(&self) -> impl Iterator<Item = i32> {
+        let processes = self.sidecar.iter().chain([&self.jvm]);
+        processes.map(|process| process.pid().as_raw())
+    }
+}
+
+/// The options with which a JVM serves JMX on a loopback port.
+fn remote_options(port: u16) -> [String; 6] {
+    const PREFIX: &str = "-Dcom.sun.management.jmxremote";
+    [
+        format!("{PREFIX}.port={port}"),
+        format!("{PREFIX}.rmi.port={port}"),
+        format!("{PREFIX}.host=127.0.0.1"),
+        format!("{PREFIX}.authenticate=false"),
+        format!("{PREFIX}.ssl=false"),
+        "-Djava.rmi.server.hostname=127.0.0.1".to_owned(),
+    ]
+}
+
+/// Starts a JVM, and waits until all beans are registered.
+fn start_jvm(bench: &Bench, options: &[String], beans: usize) -> Result<Child> {
+    let cores = &bench.layout.all;
+    let mut command = child::command(&find("java")?, "-Xmx512m -cp classes", cores, bench.dir());
+    command.args(options);
+    command.args(["Beans", "--beans", &beans.to_string()]);
+
+    let mut jvm = Child::start(command);
+    until("the JVM to register its beans", READY_WITHIN, || {
+        child::ensure_running(&mut jvm)?;
+        let is_ready = jvm.log().iter().any(|line| line.starts_with("ready "));
+        Ok(is_ready.then_some(()))
+    })?;
+    Ok(jvm)
 }

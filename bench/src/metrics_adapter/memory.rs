@@ -5,12 +5,12 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use super::blast;
-use super::programs::{Adapter, count};
+use super::programs::{Adapter, Setup, count};
 use crate::comparison::Case;
 use crate::figures::measure_in_turn;
 use crate::machine::pause;
-use crate::usage::megabytes;
-use crate::{Bench, Program, Report, usage};
+use crate::usage::Memory;
+use crate::{Bench, Program, Report};
 
 /// Number of series. Each has a name of its own.
 const SERIES: usize = 10_000;
@@ -21,11 +21,11 @@ const SCRAPES: usize = 5;
 /// Number of rounds for each case and program.
 const ROUNDS: usize = 3;
 
-/// Label, the value sent for each series, and the goal in megabytes.
-const CASES: [(&str, &str, Option<f64>); 3] = [
-    ("Resident memory without series", "", None),
-    ("Resident memory with 10,000 counters", "1|c", Some(10.0)),
-    ("Resident memory with 10,000 timers", "320|ms", None),
+/// Each label with the value that is sent for each series.
+const CASES: [(&str, &str); 3] = [
+    ("Resident memory without series", ""),
+    ("Resident memory with 10,000 counters", "1|c"),
+    ("Resident memory with 10,000 timers", "320|ms"),
 ];
 
 /// Measures both programs.
@@ -34,21 +34,26 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         "Memory with series is read after {SCRAPES} scrapes of metrics-adapter. Each series has a \
          name of its own, and each timer has one observation."
     ));
-    for (label, value, goal) in CASES {
+    for (label, value) in CASES {
         let rounds = bench.scaled(ROUNDS);
         let results = measure_in_turn(rounds, &mut bench.both(), |program, _, figures| {
-            figures.add("memory", resident(bench, program, value)?);
+            figures.add_memory("memory", measure(bench, program, value)?);
             Ok(())
         })?;
-        report.record(Case::cost(label, "MB").goal(goal), &results, "memory");
+        report.record(Case::cost(label, "MB"), &results, "memory");
     }
     Ok(())
 }
 
-/// Returns a program's resident memory in megabytes, after it got `value` for each series. An empty
+/// Returns a program's memory after it got `value` for each series. An empty
 /// `value` sends nothing.
-fn resident(bench: &Bench, program: &Program, value: &str) -> Result<f64> {
-    let adapter = Adapter::statsd(bench, program, "", false)?;
+fn measure(bench: &Bench, program: &Program, value: &str) -> Result<Memory> {
+    let setup = Setup {
+        cores: &bench.layout.tested,
+        flags: "",
+        writes_counters: false,
+    };
+    let adapter = Adapter::start(bench, program, &setup)?;
     if !value.is_empty() {
         let line = |number| format!("bench.memory.series{number:05}:{value}");
         blast::send_once(adapter.statsd, (0..SERIES).map(line))?;
@@ -63,5 +68,5 @@ fn resident(bench: &Bench, program: &Program, value: &str) -> Result<f64> {
             );
         }
     }
-    usage::resident(adapter.pid()).map(megabytes)
+    Memory::of(adapter.pid())
 }

@@ -1,5 +1,5 @@
-//! Starts the programs that read statsd: metrics-adapter, and collectd with its statsd plugin as
-//! Debian packages it.
+//! Starts the programs that read statsd, and reads their metrics: metrics-adapter, `statsd_exporter`,
+//! and collectd with its statsd plugin as Debian packages it.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -8,40 +8,46 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use testing::{Child, free_port, http};
 
-use super::socket;
+use super::{COLLECTD, socket};
 use crate::{Bench, Program, child, until, write_file};
 
 /// Time limit from the start of a program until it reads statsd.
 const READY_WITHIN: Duration = Duration::from_secs(20);
 
-/// A running program that reads statsd or JMX beans.
+/// Flags that keep the management interface of metrics-adapter away from its usual ports.
+pub(super) const ANY_PORTS: &str = "--probe-addr 127.0.0.1:0 --admin-addr 127.0.0.1:0";
+/// The flag for a receive buffer of 4 MiB, for [`Setup::flags`].
+pub(super) const LARGE_BUFFER: &str = " --statsd.read-buffer=4194304";
+
+/// How a program that reads statsd is started.
+pub(super) struct Setup<'a> {
+    pub(super) cores: &'a [usize],
+    /// Further flags of `statsd_exporter`, each after a space. metrics-adapter gets them too.
+    pub(super) flags: &'a str,
+    /// Whether collectd writes its counters to files.
+    pub(super) writes_counters: bool,
+}
+
+/// A running program that reads statsd.
 pub(super) struct Adapter {
     child: Child,
-    /// UDP port on which the program reads statsd; 0 if it reads beans.
+    /// UDP port on which the program reads statsd.
     pub(super) statsd: u16,
-    /// Port of `/metrics`; 0 for collectd, which writes its counters to files.
-    page: u16,
-    is_image: bool,
+    /// Port of `/metrics`. collectd has none, and writes its counters to files.
+    page: Option<u16>,
     dir: PathBuf,
 }
 
 // === impl Adapter ===
 
 impl Adapter {
-    /// Starts a program and waits until it reads statsd. metrics-adapter runs in the mode that
-    /// replaces `statsd_exporter`, with additional `flags`. collectd writes its counters to files
-    /// if `writes_counters` is set.
-    pub(super) fn statsd(
-        bench: &Bench,
-        program: &Program,
-        flags: &str,
-        writes_counters: bool,
-    ) -> Result<Self> {
+    /// Starts a program and waits until it reads statsd.
+    pub(super) fn start(bench: &Bench, program: &Program, setup: &Setup<'_>) -> Result<Self> {
         let statsd = socket::free_port()?;
-        let mut adapter = if program.is_image {
-            Self::start_statsd_exporter(bench, program, statsd, flags)
+        let mut adapter = if program.name == COLLECTD {
+            Self::start_collectd(bench, program, statsd, setup)?
         } else {
-            Self::start_collectd(bench, program, statsd, writes_counters)?
+            Self::start_exporter(bench, program, statsd, setup)
         };
         until(
             "the program to open its port for statsd",
@@ -49,7 +55,7 @@ impl Adapter {
             || {
                 child::ensure_running(&mut adapter.child)?;
                 let ready =
-                    socket::is_bound(statsd)? && (!program.is_image || adapter.text().is_ok());
+                    socket::is_bound(statsd)? && (adapter.page.is_none() || adapter.text().is_ok());
                 Ok(ready.then_some(()))
             },
         )?;
@@ -57,40 +63,24 @@ impl Adapter {
         Ok(adapter)
     }
 
-    /// Starts metrics-adapter in the mode that replaces `statsd_exporter`, with additional `flags`.
-    /// Does not wait until it is ready.
-    fn start_statsd_exporter(bench: &Bench, program: &Program, statsd: u16, flags: &str) -> Self {
+    /// Starts `statsd_exporter`, or metrics-adapter in the mode that replaces it. Does not wait until
+    /// the program is ready.
+    fn start_exporter(bench: &Bench, program: &Program, statsd: u16, setup: &Setup<'_>) -> Self {
         let page = free_port();
-        let arguments = format!(
-            "statsd_exporter --web.listen-address=127.0.0.1:{page} \
-             --statsd.listen-udp=127.0.0.1:{statsd} --statsd.listen-tcp={flags}"
+        let mut arguments = format!(
+            "--web.listen-address=127.0.0.1:{page} --statsd.listen-udp=127.0.0.1:{statsd} \
+             --statsd.listen-tcp={}",
+            setup.flags
         );
-        Self::start_image(bench, program, &arguments, statsd, page)
-    }
+        if program.is_image {
+            arguments = format!("{ANY_PORTS} statsd_exporter {arguments}");
+        }
 
-    /// Starts metrics-adapter in the mode that replaces `jmx_exporter`, with the rules in the file
-    /// `rules.yml`. Does not wait until it is ready.
-    pub(super) fn start_jmx_exporter(bench: &Bench, program: &Program) -> Self {
-        let page = free_port();
-        let arguments = format!("jmx_exporter 127.0.0.1:{page} rules.yml");
-        Self::start_image(bench, program, &arguments, 0, page)
-    }
-
-    fn start_image(
-        bench: &Bench,
-        program: &Program,
-        arguments: &str,
-        statsd: u16,
-        page: u16,
-    ) -> Self {
-        let arguments = format!("--probe-addr 127.0.0.1:0 --admin-addr 127.0.0.1:0 {arguments}");
         let dir = bench.dir().to_owned();
-        let child = child::start(&program.path, &arguments, &bench.layout.tested, &dir);
         Self {
-            child,
+            child: child::start(&program.path, &arguments, setup.cores, &dir),
             statsd,
-            page,
-            is_image: true,
+            page: Some(page),
             dir,
         }
     }
@@ -100,7 +90,7 @@ impl Adapter {
         bench: &Bench,
         program: &Program,
         statsd: u16,
-        writes_counters: bool,
+        setup: &Setup<'_>,
     ) -> Result<Self> {
         let dir = bench.new_dir()?.keep();
         let home = dir.display();
@@ -115,15 +105,14 @@ impl Adapter {
         // The path is relative because collectd refuses directories whose name begins with a dot.
         let csv =
             "LoadPlugin csv\n<Plugin csv>\n  DataDir \"data\"\n  StoreRates false\n</Plugin>\n";
-        let configuration = configuration + if writes_counters { csv } else { "" };
+        let configuration = configuration + if setup.writes_counters { csv } else { "" };
         write_file(&dir.join("collectd.conf"), configuration)?;
         let arguments = "-f -C collectd.conf";
-        let child = child::start(&program.path, arguments, &bench.layout.tested, &dir);
+        let child = child::start(&program.path, arguments, setup.cores, &dir);
         Ok(Self {
             child,
             statsd,
-            page: 0,
-            is_image: false,
+            page: None,
             dir,
         })
     }
@@ -134,35 +123,15 @@ impl Adapter {
 
     /// Returns the body of `/metrics` in the text format.
     pub(super) fn text(&self) -> Result<String> {
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, self.page));
-        let headers = [("Accept", "text/plain;version=0.0.4")];
-        let response = http::call(address, "GET", "/metrics", &headers, "").with_context(|| {
-            let log = child::log_tail(&self.child);
-            format!("GET /metrics at {address} failed; the log of metrics-adapter ends: {log}")
-        })?;
-        ensure!(
-            response.status == 200,
-            "GET /metrics at {address} returned: {}",
-            response.head
-        );
-        String::from_utf8(response.body).with_context(|| {
-            format!("the response to GET /metrics at {address} is not valid UTF-8")
-        })
+        let port = self.page.context("collectd has no /metrics")?;
+        scrape(port, &self.child)
     }
 
     /// Adds up all series whose name begins with `prefix`. For collectd, adds up all counters that
     /// it has written to files.
     pub(super) fn sum(&self, prefix: &str) -> Result<f64> {
-        if self.is_image {
-            let page = self.text()?;
-            let mut sum = 0.0;
-            for line in page.lines().filter(|line| line.starts_with(prefix)) {
-                let (_, value) = line
-                    .rsplit_once(' ')
-                    .with_context(|| format!("a line of /metrics has no value: {line}"))?;
-                sum += value.parse::<f64>()?;
-            }
-            return Ok(sum);
+        if self.page.is_some() {
+            return sum(&self.text()?, |line| line.starts_with(prefix));
         }
 
         let Ok(files) = std::fs::read_dir(self.dir.join("data/bench/statsd")) else {
@@ -187,6 +156,35 @@ impl Adapter {
 
         Ok(sum)
     }
+}
+
+/// Returns the body of `/metrics` in the text format. An error has the end of the log of `server`.
+pub(super) fn scrape(port: u16, server: &Child) -> Result<String> {
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let headers = [("Accept", "text/plain;version=0.0.4")];
+    let response = http::call(address, "GET", "/metrics", &headers, "").with_context(|| {
+        let log = child::log_tail(server);
+        format!("GET /metrics at {address} failed; the program's log ends: {log}")
+    })?;
+    ensure!(
+        response.status == 200,
+        "GET /metrics at {address} returned: {}",
+        response.head
+    );
+    String::from_utf8(response.body)
+        .with_context(|| format!("the response to GET /metrics at {address} is not valid UTF-8"))
+}
+
+/// Adds up the values of the selected lines of a scrape.
+pub(super) fn sum(page: &str, is_selected: impl Fn(&str) -> bool) -> Result<f64> {
+    let mut sum = 0.0;
+    for line in page.lines().filter(|line| is_selected(line)) {
+        let (_, value) = line
+            .rsplit_once(' ')
+            .with_context(|| format!("a line of /metrics has no value: {line}"))?;
+        sum += value.parse::<f64>()?;
+    }
+    Ok(sum)
 }
 
 /// Counts the series of a scrape whose name begins with `prefix`.

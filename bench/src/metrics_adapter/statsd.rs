@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use super::COLLECTD;
 use super::blast::Batch;
-use super::programs::Adapter;
+use super::programs::{Adapter, LARGE_BUFFER, Setup};
 use crate::comparison::Case;
 use crate::figures::{Figures, measure_in_turn};
 use crate::machine::pause;
@@ -34,7 +35,8 @@ struct Load {
     /// Prefix of the series of metrics-adapter whose sum is the number of lines; empty if there are
     /// none.
     series_prefix: &'static str,
-    /// Goal in million lines per second of CPU time.
+    /// Goal for the lines per CPU second, as a multiple of collectd's. With a goal, no line of a
+    /// burst should be dropped either.
     goal: Option<f64>,
 }
 
@@ -44,7 +46,7 @@ const COUNTERS: Load = Load {
     lines_per_datagram: 1,
     line: |number| counter(shuffled(number)),
     series_prefix: "bench_requests_handler",
-    goal: Some(0.4),
+    goal: None,
 };
 
 /// All loads, in the order of the table.
@@ -53,14 +55,12 @@ const LOADS: [Load; 4] = [
     Load {
         name: "counters, 20 per datagram",
         lines_per_datagram: 20,
-        goal: None,
         ..COUNTERS
     },
     Load {
         name: "counters in a repeating order, 20 per datagram",
         lines_per_datagram: 20,
         line: counter,
-        goal: Some(5.0),
         ..COUNTERS
     },
     Load {
@@ -68,7 +68,7 @@ const LOADS: [Load; 4] = [
         lines_per_datagram: 20,
         line: timer,
         series_prefix: "",
-        goal: None,
+        goal: Some(2.5),
     },
 ];
 
@@ -93,10 +93,9 @@ fn shuffled(number: usize) -> usize {
 /// Measures all loads.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(
-        "Each round of statsd is a burst that is sent as fast as one core can. Only lines that the \
-         program has read count, and its own counters must agree with what the kernel delivered. \
-         The receive buffer of metrics-adapter is set to 4 MB. collectd has the system's default, \
-         so the shares of a burst that the two read are not compared.",
+        "Beside collectd, one core sends a burst for 100 series as fast as it can, and the program \
+         has another core. Only lines that were read count. metrics-adapter has a receive buffer \
+         of 4 MB and collectd the system's default, so their losses are not compared.",
     );
 
     for load in &LOADS {
@@ -110,11 +109,12 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
 
         let label = format!("statsd lines per CPU second: {}", load.name);
         report.record(
-            Case::rate(label, "million").goal(load.goal),
+            Case::rate(label, "million").ratio_goal(COLLECTD, load.goal),
             &results,
             "cpu",
         );
         let kept = Case::rate(format!("Share of a burst that is read: {}", load.name), "%");
+        let kept = kept.goal(load.goal.and(Some(100.0)));
         report.record(kept, &results[..bench.images().len()], "kept");
     }
     Ok(())
@@ -130,8 +130,12 @@ fn measure(
     lines: usize,
     figures: &mut Figures,
 ) -> Result<()> {
-    let flags = " --statsd.read-buffer=4194304";
-    let adapter = Adapter::statsd(bench, program, flags, !load.series_prefix.is_empty())?;
+    let setup = Setup {
+        cores: &bench.layout.tested,
+        flags: LARGE_BUFFER,
+        writes_counters: !load.series_prefix.is_empty(),
+    };
+    let adapter = Adapter::start(bench, program, &setup)?;
     let pid = adapter.pid();
     let port = adapter.statsd;
     // Send each series once before measuring, because creating a series costs more than updating

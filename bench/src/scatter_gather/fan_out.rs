@@ -5,11 +5,11 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::roots::{Root, Running};
-use super::{AIOHTTP, NGINX, leaves};
+use super::{NGINX, leaves};
 use crate::comparison::Case;
 use crate::figures::{Figures, measure_in_turn};
 use crate::http::{Work, request};
-use crate::usage::megabytes;
+use crate::usage::Memory;
 use crate::{Bench, Report, load, usage};
 
 /// Response time of each leaf.
@@ -38,13 +38,11 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         })?;
 
         let label = |figure: &str| format!("{figure}, with {count} leaves");
-        let cpu = Case::cost(label("CPU time per leaf request"), "µs")
-            .ratio_goal(NGINX, 1.0)
-            .ratio_goal(AIOHTTP, 0.1);
+        let cpu = Case::cost(label("CPU time per leaf request"), "µs").ratio_goal(NGINX, 0.75);
         report.record(cpu, &results, "cpu");
         let latency = Case::cost(label("Response time"), "ms");
         report.record(latency, &results, "latency");
-        let memory = Case::cost(label("Peak resident memory"), "MB").goal(100.0);
+        let memory = Case::cost(label("Peak resident memory"), "MB").ratio_goal(NGINX, 1.0);
         report.record(memory, &results, "memory");
     }
     Ok(())
@@ -68,6 +66,6 @@ fn measure(bench: &Bench, root: &Running, count: usize, figures: &mut Figures) -
     let connections = vec![&work[..]; OPEN_CALLS / count];
     let loaded = load::closed(root.port, &connections, bench.window(), || usage::cpu(pid))?;
     figures.add("cpu", loaded.cpu_us());
-    figures.add("memory", megabytes(usage::resident_peak(pid)?));
+    figures.add_memory("memory", Memory::peak_of(pid)?);
     Ok(())
 }

@@ -9,8 +9,9 @@ use anyhow::{Context, Result};
 use super::CELERY_PACKAGE;
 use super::server::{Redis, Server};
 use crate::comparison::Case;
-use crate::figures::measure_in_turn;
+use crate::figures::{Figures, measure_in_turn};
 use crate::machine::pause;
+use crate::usage::Memory;
 use crate::{Bench, Program, Report, child, until, write_file};
 
 /// Number of rounds for each program.
@@ -50,7 +51,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(
         "A persistent process handles many items with a small payload, and does nothing with them. \
          An item counts once it is submitted and done. workqueue-worker gets up to 1,000 items in \
-         one request, and Celery one in each call. Celery's queue is always on Redis, which writes \
+         one request, and Celery one in each call. Redis writes \
          its append-only file to the disk once a second.",
     );
     compare_with_celery(bench, report)?;
@@ -62,7 +63,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         Ok(())
     })?;
     let case = Case::rate("32 persistent `cat` processes, queue on disk", "items/s");
-    report.record(case.goal(5_000.0), &results, "rate");
+    report.record(case, &results, "rate");
     Ok(())
 }
 
@@ -88,25 +89,31 @@ fn compare_with_celery(bench: &Bench, report: &mut Report) -> Result<()> {
         |program, _, figures| {
             let redis = Redis::start(bench)?;
             if !program.is_image {
-                let rate = measure_celery(bench, program, &python, &redis, count)?;
-                figures.add("disk", rate);
-                figures.add("Redis", rate);
-                return Ok(());
+                return measure_celery(bench, program, &python, &redis, count, figures);
             }
 
-            let on_redis = format!("run -j 2 {}", redis.store_flag());
-            for (store, words) in [("disk", "run -j 2"), ("Redis", &on_redis)] {
-                let server = Server::start(bench, program, words, &stage)?;
-                figures.add(store, items_per_second(&server, count)?);
-            }
+            let on_disk = Server::start(bench, program, "run -j 2", &stage)?;
+            figures.add("disk", items_per_second(&on_disk, count)?);
+            drop(on_disk);
+
+            let words = format!("run -j 2 {}", redis.store_flag());
+            let on_redis = Server::start(bench, program, &words, &stage)?;
+            figures.add("Redis", items_per_second(&on_redis, count)?);
+            figures.add_memory("memory", Memory::peak_of(on_redis.child.pid())?);
             Ok(())
         },
     )?;
 
-    for store in ["disk", "Redis"] {
+    let without_celery = &results[..bench.images().len()];
+    for (store, results) in [("disk", without_celery), ("Redis", &results)] {
         let label = format!("Two persistent Python processes, queue on {store}");
-        report.record(Case::rate(label, "items/s"), &results, store);
+        report.record(Case::rate(label, "items/s"), results, store);
     }
+    let memory = Case::cost(
+        "Peak resident memory of the main process, queue on Redis",
+        "MB",
+    );
+    report.record(memory, &results, "memory");
     Ok(())
 }
 
@@ -128,14 +135,15 @@ fn items_per_second(server: &Server, count: usize) -> Result<f64> {
     Ok(count as f64 / start.elapsed().as_secs_f64())
 }
 
-/// Returns the items per second of Celery with two processes.
+/// Measures one round of Celery with two processes.
 fn measure_celery(
     bench: &Bench,
     celery: &Program,
     python: &Path,
     redis: &Redis,
     count: usize,
-) -> Result<f64> {
+    figures: &mut Figures,
+) -> Result<()> {
     let dir = bench.new_dir()?;
     let task = CELERY_TASK.replace("PORT", &redis.port.to_string());
     write_file(&dir.path().join("celery_task.py"), task)?;
@@ -146,8 +154,12 @@ fn measure_celery(
     client.args(["celery_task.py", &count.to_string()]);
     let output = child::run(client.current_dir(dir.path()))
         .with_context(|| format!("the log of Celery ends: {}", child::log_tail(&worker)))?;
-    output
+    let rate = output
         .trim()
         .parse()
-        .with_context(|| format!("celery_task.py must print a number, but printed: {output}"))
+        .with_context(|| format!("celery_task.py must print a number, but printed: {output}"))?;
+
+    figures.add("Redis", rate);
+    figures.add_memory("memory", Memory::peak_of(worker.pid())?);
+    Ok(())
 }

@@ -33,7 +33,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     })?;
     let items = thousands(count as f64);
     let label = format!("Takeover of a queue with {items} items on Redis");
-    report.record(Case::cost(label, "s").goal(5.0), &results, "s");
+    report.record(Case::cost(label, "s"), &results, "s");
     Ok(())
 }
 

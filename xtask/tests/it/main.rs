@@ -1,5 +1,6 @@
 //! Tests that enforce the repository's conventions, which a reviewer would otherwise have to check.
 
+mod benchmarks;
 mod cycles;
 mod features;
 mod generated;

@@ -1,0 +1,45 @@
+//! The figures of the front page are those of the benchmark page.
+
+use crate::{images, read};
+
+/// The text between a second-level heading and the next one.
+fn section<'a>(page: &'a str, title: &str) -> Option<&'a str> {
+    let (_, rest) = page.split_once(&format!("\n## {title}\n"))?;
+    rest.split("\n## ").next()
+}
+
+/// The rows of the table in a text, without its head.
+fn rows(text: &str) -> Vec<Vec<&str>> {
+    let lines = text.lines().filter(|line| line.starts_with('|')).skip(2);
+    lines
+        .map(|line| line.trim_matches('|').split('|').map(str::trim).collect())
+        .collect()
+}
+
+#[test]
+fn the_front_page_has_the_ordinary_result_of_each_image_and_no_other_figure() {
+    let benchmarks = read("docs/benchmarks.md");
+    let mut expected = Vec::new();
+    for image in images() {
+        // A new image has no benchmark yet.
+        let Some(results) = section(&benchmarks, &image) else {
+            continue;
+        };
+        let rows = rows(results);
+        let ordinary = rows.iter().find(|row| row[0].starts_with("ordinary"));
+        let Some(&[_, figure, ours, peer, ratio]) = ordinary.map(Vec::as_slice) else {
+            panic!("docs/benchmarks.md has no ordinary result; run `cargo xtask bench {image}`");
+        };
+        let (_, verdict) = ratio.rsplit_once(' ').unwrap();
+        let link = format!("[{image}](docs/benchmarks.md#{image})");
+        expected.push([&link, figure, ours, peer, verdict].map(str::to_owned));
+    }
+
+    let readme = read("README.md");
+    let performance = section(&readme, "Performance").unwrap();
+    assert_eq!(rows(performance), expected);
+    for line in performance.lines().filter(|line| !line.starts_with('|')) {
+        let has_figure = line.contains(|character: char| character.is_ascii_digit());
+        assert!(!has_figure, "a figure outside the table: {line}");
+    }
+}
