@@ -1,10 +1,11 @@
 //! `--await-resign`: a sidecar that stops alone keeps the leases on which its application relies.
 
 use raft_leases::Boottime;
+use serde_json::json;
 use testing::wait::until_some;
 use testing::{Child, Signal, child, http};
 
-use crate::support::BINARY;
+use crate::support::{BINARY, Connection};
 
 const KEEPS: &str = "keeping the lease until the application resigns or its deadline passes";
 const RELEASED: &str = "the lease was released; another candidate can lead";
@@ -32,6 +33,32 @@ fn the_lease_stays_until_the_application_resigns() {
     assert_eq!(post("/v1/elections/default/check", &check).status, 200);
 
     assert_eq!(post("/resign", "").status, 200);
+    sidecar.logged(RELEASED);
+    assert!(sidecar.end().success());
+}
+
+#[tokio::test]
+async fn an_event_stream_reports_the_loss_and_its_lease_stays_until_the_application_resigns() {
+    let mut sidecar = start_sidecar(&["--ttl=1h"]);
+    let address = sidecar.address("http");
+    let post = |path, body: &str| http::post(address, path, body).unwrap();
+    let mut stream = Connection::open(address).await;
+    let accept = [("Accept", "text/event-stream")];
+    stream
+        .events("POST", "/v1/elections/jobs/acquire", &accept, "")
+        .await;
+    let lease = stream.event().await.unwrap().json();
+
+    sidecar.signal(Signal::SIGTERM);
+    assert_eq!(stream.event().await.unwrap().name, "lost");
+    assert_eq!(stream.event().await, None);
+    drop(stream);
+    sidecar.logged(KEEPS);
+    let check = json!({"token": lease["token"]}).to_string();
+    assert_eq!(post("/v1/elections/jobs/check", &check).status, 200);
+
+    let claim = json!({"session": lease["session"], "token": lease["token"]}).to_string();
+    assert_eq!(post("/v1/elections/jobs/resign", &claim).status, 200);
     sidecar.logged(RELEASED);
     assert!(sidecar.end().success());
 }
