@@ -137,7 +137,7 @@ impl Tee {
                 if source.read_exact(&mut buffer[..length]).is_err() {
                     break;
                 }
-                self.keep(stream, &buffer[..length]);
+                self.keep_buffer(stream, &mut buffer, length);
                 continue;
             }
 
@@ -147,7 +147,7 @@ impl Tee {
                 Err(error) if error.kind() == Interrupted => continue,
                 Err(_) => break,
             };
-            self.keep(stream, &buffer[..length]);
+            self.keep(stream, buffer[..length].to_vec());
             // Closing the pipe lets the program notice a closed output, as it would without this process. After other
             // errors, such as a full disk, the program goes on.
             match write_chunk(route, &buffer[..length]) {
@@ -163,29 +163,46 @@ impl Tee {
         }
     }
 
-    fn keep(&self, stream: usize, bytes: &[u8]) {
-        let chunk = Chunk {
-            stream,
-            time: SystemTime::now(),
-            bytes: bytes.to_vec(),
-        };
+    /// Keeps the first `length` bytes of a buffer. A full buffer is exchanged for another one, which saves a copy.
+    fn keep_buffer(&self, stream: usize, buffer: &mut Vec<u8>, length: usize) {
+        if length < CHUNK_BYTES {
+            self.keep(stream, buffer[..length].to_vec());
+            return;
+        }
+        *buffer = self
+            .keep(stream, std::mem::take(buffer))
+            .filter(|dropped| dropped.len() == CHUNK_BYTES)
+            .unwrap_or_else(|| vec![0; CHUNK_BYTES]);
+    }
+
+    /// Keeps bytes for the log. Returns the last chunk that was dropped to make room for them.
+    fn keep(&self, stream: usize, bytes: Vec<u8>) -> Option<Vec<u8>> {
+        let time = SystemTime::now();
         let mut state = self.state.lock();
         if let Some(capture) = &mut state.capture
             && capture.len() < CAPTURE_BYTES_MAX
         {
-            capture.extend_from_slice(bytes);
+            capture.extend_from_slice(&bytes);
         }
         if state.waiting.is_empty() {
             self.changed.notify_all();
         }
         state.waiting_bytes += bytes.len() + CHUNK_OVERHEAD;
-        state.waiting.push_back(chunk);
+        state.waiting.push_back(Chunk {
+            stream,
+            time,
+            bytes,
+        });
+
+        let mut dropped = None;
         while state.waiting_bytes > WAITING_BYTES_MAX
             && let Some(oldest) = state.waiting.pop_front()
         {
             state.waiting_bytes -= oldest.bytes.len() + CHUNK_OVERHEAD;
             state.dropped[oldest.stream] += oldest.bytes.len() as u64;
+            dropped = Some(oldest.bytes);
         }
+        dropped
     }
 
     fn publish(&self, handle: &Handle) {
