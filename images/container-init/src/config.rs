@@ -139,10 +139,14 @@ pub(crate) fn without_interface() -> Option<Config> {
     let dashes = flags.iter().position(|word| word == "--")?;
     let program = flags.split_off(dashes + 1);
     let is_off = flags == ["--interface", "off", "--"] || flags == ["--interface=off", "--"];
+    if !is_off || program.is_empty() {
+        return None;
+    }
+
     let prefix = IMAGE.variable("");
     let has_variables =
         std::env::vars_os().any(|(name, _)| name.as_encoded_bytes().starts_with(prefix.as_bytes()));
-    (is_off && !has_variables && !program.is_empty()).then(|| Config {
+    (!has_variables).then(|| Config {
         grace: Some(SharedArgs::defaults(&IMAGE).grace),
         job_control: JobControl::FollowsProgram,
         ..Config::plain(Target::Command(program))
