@@ -156,10 +156,11 @@ impl Context {
 
     /// The header for calls that are made under a span.
     pub(crate) fn header(&self, span: SpanId) -> Option<HeaderValue> {
+        if !self.is_passed_on {
+            return None;
+        }
         let text = format!("00-{}-{span}-{:02x}", self.trace, self.flags);
-        HeaderValue::try_from(text)
-            .ok()
-            .filter(|_| self.is_passed_on)
+        HeaderValue::try_from(text).ok()
     }
 
     /// A unique name for the request.

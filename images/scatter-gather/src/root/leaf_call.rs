@@ -60,7 +60,8 @@ impl Caller<'_> {
             span: self.root.ids.span(),
             tried,
         };
-        let traced_since = self.plan.trace.is_sampled().then(Instant::now);
+        let is_traced = self.root.exporter.is_some() && self.plan.trace.is_sampled();
+        let traced_since = is_traced.then(Instant::now);
 
         let mut reply = match self.plan.uri(&attempt.peer) {
             Ok(uri) => self.call_uri(&attempt, uri).await,

@@ -18,7 +18,7 @@ use management::facts::Level;
 use super::ServedRoute;
 use super::shard_headers::path_header;
 use crate::client::Peer;
-use crate::config::{MergeConfig, Target};
+use crate::config::{MergeConfig, Protocol, Target};
 use crate::leaf::Reply;
 use crate::memory_budget::{RequestMemory, Reservation};
 use crate::trace::{Attribute, Context, STATUS_CODE, Span, SpanId};
@@ -140,6 +140,9 @@ impl Plan<'_> {
         // and does not need to grow. First calls keep the attempt 0.
         for name in [SHARD, ATTEMPT, TIMEOUT, PATH] {
             headers.insert(name, HeaderValue::from_static("0"));
+        }
+        if self.served.route.leaf.protocol == Protocol::Http1 {
+            headers.insert(header::HOST, HeaderValue::from_static(""));
         }
         headers
     }
