@@ -3,6 +3,8 @@
 //! This is not a general HTTP client: the caller chooses the address, and an error shows whether a request was sent at
 //! all.
 
+mod session;
+
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -15,7 +17,7 @@ use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, Request, Response, StatusCode, Uri, Version, header};
 use gathering::gather::{Outcome, Repetition};
 use hyper::body::{Body as _, Incoming};
-use hyper::client::conn::{http1, http2};
+use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use management::NamedMutex;
 use resolver::Name;
@@ -26,6 +28,7 @@ use tokio_rustls::rustls::ClientConfig;
 use crate::config::{Protocol, Target};
 use crate::connection::Connection;
 use crate::srv;
+use session::Session;
 
 /// Maximum number of idle connections to one address.
 const IDLE_MAX: usize = 1024;
@@ -40,8 +43,6 @@ const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// If a connection takes longer, another replica is called. The system reports only after minutes that an address does
 /// not respond.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Size of the buffer of an HTTP/1.1 connection. It is small, because many leaves respond at the same time.
-const BUFFER_BYTES: usize = 16 * 1024;
 /// Bytes that a leaf may send over HTTP/2 for one response before they are read.
 const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 /// The HTTP/2 flow control window for all responses on a connection. It is large, so that responses that wait for
@@ -70,7 +71,7 @@ pub(crate) struct Peer {
 
 /// A connection in the pool that is waiting for its next request.
 struct IdleConnection {
-    sender: http1::SendRequest<Body>,
+    session: Session,
     since: Instant,
     /// The leaf may close the connection after this time.
     until: Instant,
@@ -97,7 +98,7 @@ pub(crate) type Error = (Outcome, String);
 pub(crate) struct Lease(Option<Leased>);
 
 struct Leased {
-    sender: http1::SendRequest<Body>,
+    session: Session,
     /// For how long the leaf keeps the connection after this response.
     idle_for: Duration,
 }
@@ -214,10 +215,17 @@ impl Peer {
             Repetition::Safe => IDLE_TIMEOUT,
             Repetition::Unsafe => FRESH_FOR,
         };
-        while let Some(mut sender) = self.idle(idle_for) {
+        while let Some(mut session) = self.idle(idle_for) {
+            if session.needs_renewal() {
+                // Boxed, because it is large and most calls do not need it.
+                let Some(renewed) = Box::pin(session.renew()).await else {
+                    continue;
+                };
+                session = renewed;
+            }
             let request = unsent.take().map_or_else(&make, |request| *request);
-            match sender.try_send_request(request).await {
-                Ok(response) => return Ok(leased(response, sender)),
+            match session.send(request).await {
+                Ok(response) => return Ok(leased(response, session)),
                 Err(mut error) => match error.take_message() {
                     Some(request) => unsent = Some(Box::new(request)),
                     None if repetition == Repetition::Safe => {
@@ -229,20 +237,20 @@ impl Peer {
             }
         }
         // Boxed, because it is large and seldom needed.
-        let mut sender = Box::pin(self.connect(connect_within())).await?;
+        let mut session = Box::pin(self.connect(connect_within())).await?;
         let request = unsent.map_or_else(make, |request| *request);
-        match sender.try_send_request(request).await {
-            Ok(response) => Ok(leased(response, sender)),
+        match session.send(request).await {
+            Ok(response) => Ok(leased(response, session)),
             Err(error) => Err(self.lost(error.error())),
         }
     }
 
     /// Takes an idle connection that was used within `idle_for`. The one that was used last comes first.
-    fn idle(&self, idle_for: Duration) -> Option<http1::SendRequest<Body>> {
+    fn idle(&self, idle_for: Duration) -> Option<Session> {
         let mut idle = self.idle.lock();
         // The connections at the front have been idle the longest.
         let now = Instant::now();
-        let is_over = |idle: &IdleConnection| idle.sender.is_closed() || idle.until <= now;
+        let is_over = |idle: &IdleConnection| idle.session.is_closed() || idle.until <= now;
         while idle.front().is_some_and(is_over) {
             if idle.pop_front().is_some_and(|closed| now < closed.until) {
                 self.name.lose(self.address);
@@ -251,10 +259,10 @@ impl Peer {
         // A connection that is still finishing its last response is skipped.
         let is_ready = |idle: &IdleConnection| {
             let is_fresh = now < idle.until && now.duration_since(idle.since) < idle_for;
-            is_fresh && idle.sender.is_ready()
+            is_fresh && idle.session.is_ready()
         };
         let index = idle.iter().rposition(is_ready)?;
-        idle.remove(index).map(|idle| idle.sender)
+        idle.remove(index).map(|idle| idle.session)
     }
 
     /// Returns a connection to the pool, after the body of its response was read completely.
@@ -263,7 +271,7 @@ impl Peer {
         if let Some(leased) = leased.filter(|_| idle.len() < IDLE_MAX) {
             let now = Instant::now();
             idle.push_back(IdleConnection {
-                sender: leased.sender,
+                session: leased.session,
                 since: now,
                 until: now + leased.idle_for,
             });
@@ -302,16 +310,11 @@ impl Peer {
             .map_err(|error| self.lost(&error))
     }
 
-    async fn connect(&self, within: ConnectLimits) -> Result<http1::SendRequest<Body>, Error> {
+    async fn connect(&self, within: ConnectLimits) -> Result<Session, Error> {
         let stream = self.stream(within).await?;
-        let handshake = http1::Builder::new()
-            .max_buf_size(BUFFER_BYTES)
-            .handshake(TokioIo::new(stream));
-        let (sender, connection) = handshake
+        Session::start(stream)
             .await
-            .map_err(|error| self.handshake_failed(&error))?;
-        drive(connection);
-        Ok(sender)
+            .map_err(|error| self.handshake_failed(&error))
     }
 
     /// The error that a request was sent, and no response came back.
@@ -403,10 +406,7 @@ impl Peer {
 /// A response with its connection. Some leaves announce how long they keep the connection, as in
 /// `Keep-Alive: timeout=5`. The connection is then used for one second less, because the next request needs time to
 /// reach the leaf.
-fn leased(
-    response: Response<Incoming>,
-    sender: http1::SendRequest<Body>,
-) -> (Response<Incoming>, Lease) {
+fn leased(response: Response<Incoming>, session: Session) -> (Response<Incoming>, Lease) {
     if !is_kept_alive(&response) {
         return (response, Lease(None));
     }
@@ -425,7 +425,7 @@ fn leased(
         .map(|seconds| Duration::from_secs(seconds.saturating_sub(1)))
         .unwrap_or(IDLE_TIMEOUT)
         .min(IDLE_TIMEOUT);
-    (response, Lease(Some(Leased { sender, idle_for })))
+    (response, Lease(Some(Leased { session, idle_for })))
 }
 
 /// Whether the leaf intends to keep the connection open after this response.

@@ -200,6 +200,18 @@ fn counting_leaf(keep_alive: &'static str) -> (SocketAddr, Arc<AtomicUsize>) {
 }
 
 #[test]
+fn one_connection_serves_many_requests() {
+    let (address, connections) = counting_leaf("timeout=60");
+    let root = Root::start(&[&format!(
+        "path: /, leaf: {{url: 'http://{address}/'}}, merge: concat"
+    )]);
+    for _ in 0..40 {
+        assert_eq!(root.get("/").text(), "[1]");
+    }
+    assert_eq!(connections.load(Relaxed), 1);
+}
+
+#[test]
 fn a_connection_is_not_used_when_the_leaf_may_close_it() {
     for (keep_alive, expected) in [("timeout=60, max=9", 1), ("timeout=1", 5)] {
         let (address, connections) = counting_leaf(keep_alive);
