@@ -192,12 +192,13 @@ impl Worker {
             let last_turn_end = self.read_clock();
             let mut wait = self.time_until_next_task(last_turn_end);
             let pause = coalescer.pause_length(self.core.active_clients(), event_count);
+            let mut wait_start = last_turn_end;
             if !pause.is_zero() && pause < wait {
                 coalesce::pause(pause);
                 wait -= pause;
+                wait_start = self.read_clock();
             }
 
-            let wait_start = self.read_clock();
             match self.poll.poll(&mut events, Some(wait)) {
                 // A signal or the profiler has interrupted the wait. `events` is empty, and no event is lost.
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
