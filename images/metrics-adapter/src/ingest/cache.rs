@@ -152,7 +152,7 @@ impl Cache {
 
     #[inline]
     fn find(&self, hash: u64, key: Key<'_>) -> Option<u32> {
-        let is_same = |&index: &u32| self.entries[index as usize].key(&self.text) == key;
+        let is_same = |&index: &u32| self.entries[index as usize].has_key(&self.text, key);
         self.table.find(hash, is_same).copied()
     }
 
@@ -350,6 +350,18 @@ impl Entry {
     fn line<'t>(&self, text: &'t [u8]) -> &'t [u8] {
         let bytes = usize::from(self.name_bytes) + 1 + usize::from(self.rest_bytes);
         &text[self.start as usize..][..bytes]
+    }
+
+    #[inline]
+    fn has_key(&self, text: &[u8], key: Key<'_>) -> bool {
+        let own = self.key(text);
+        // The usual endings, such as `|c` and `|ms`, are compared without a call.
+        let has_same_rest = match *own.rest {
+            [bar, kind] => *key.rest == [bar, kind],
+            [bar, first, second] => *key.rest == [bar, first, second],
+            _ => key.rest == own.rest,
+        };
+        has_same_rest && own.name == key.name
     }
 
     #[inline]

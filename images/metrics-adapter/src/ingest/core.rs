@@ -557,7 +557,8 @@ fn intern(
 #[inline]
 fn cut(line: &[u8]) -> Option<(Key<'_>, &[u8])> {
     let colon = memchr(b':', line)?;
-    let bar = colon + memchr(b'|', &line[colon..])?;
+    // A value has so few bytes that a call of `memchr` would take longer.
+    let bar = colon + line[colon..].iter().position(|&byte| byte == b'|')?;
     let key = Key {
         name: &line[..colon],
         rest: &line[bar..],

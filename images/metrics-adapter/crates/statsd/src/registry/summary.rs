@@ -115,6 +115,7 @@ impl Summary {
 
     /// Records a finite value. Without growth, the summary stays within its current or reserved memory. Returns whether
     /// its size may have changed, or would have changed with growth.
+    #[inline]
     pub(super) fn observe(
         &mut self,
         value: f64,
@@ -131,6 +132,25 @@ impl Summary {
         if self.options.quantiles.is_empty() {
             return false;
         }
+
+        let is_flush_due = self.buffer.len() + 1 >= self.options.buf_cap as usize
+            || milliseconds(now) >= self.head_ends;
+        if is_flush_due || self.buffer.is_full() || !self.buffer.takes(weight) {
+            return self.make_room_and_push(value, weight, now, growth);
+        }
+        self.buffer.push(value, weight);
+        false
+    }
+
+    /// Buffers an observation, and rotates, grows or flushes as needed. Returns the same as [`Summary::observe`].
+    #[cold]
+    fn make_room_and_push(
+        &mut self,
+        value: f64,
+        weight: f64,
+        now: MonotonicSecs,
+        growth: Growth,
+    ) -> bool {
         let rotated = self.rotate(now, growth);
         let needs_weights = !self.buffer.takes(weight);
         if needs_weights {

@@ -48,6 +48,7 @@ impl Buffer {
     }
 
     /// Adds an observation. Its weight must be one that the buffer takes.
+    #[inline]
     pub(super) fn push(&mut self, value: f64, weight: f64) {
         match self {
             Self::Values(values) => values.push(value),
