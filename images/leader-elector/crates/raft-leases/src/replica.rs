@@ -13,6 +13,7 @@
 //! 3. [`Replica::idle`] says when the next turn is due.
 
 mod applying;
+mod batching;
 mod bootstrap;
 #[cfg(any(test, feature = "simulation"))]
 mod bugs;
@@ -44,6 +45,7 @@ pub use crate::status::{Member, Status};
 use crate::store::{SavedState, Write};
 use crate::wire::{Frame, Proposal, RequestNumber};
 use crate::{Boottime, MemberId};
+use batching::Batching;
 use bootstrap::first_write;
 #[cfg(any(test, feature = "simulation"))]
 pub use bugs::InjectedBugs;
@@ -95,6 +97,9 @@ pub struct Replica {
     barrier: Option<RequestNumber>,
     /// Commands for the next log entry, if this member leads.
     incoming: Vec<Proposal>,
+    batching: Batching,
+    /// Whether the followers learn of the last entry's commit only with the next entry, or when `batching` ends.
+    is_commit_deferred: bool,
     membership_manager: MembershipManager,
     /// State of the pods, if the group follows them.
     pods: Option<Pods>,
@@ -195,6 +200,8 @@ impl Replica {
             last_contact: now,
             barrier: None,
             incoming: Vec::new(),
+            batching: Batching::Idle,
+            is_commit_deferred: false,
             membership_manager: MembershipManager::default(),
             pods: None,
             last_stop: now,
@@ -533,6 +540,8 @@ impl Replica {
             }
             if !self.leads() {
                 self.incoming.clear();
+                self.batching = Batching::Idle;
+                self.set_commit_deferred(false);
                 self.snapshots_sent.clear();
                 // A removal that an operator has requested continues after an election.
                 let frames = self

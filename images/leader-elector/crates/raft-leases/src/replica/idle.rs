@@ -34,7 +34,13 @@ impl Replica {
             ticks_left(self.timeout_ticks, raft.election_elapsed)
         };
         self.idle_ticks = u32::try_from(idle_ticks).unwrap_or(u32::MAX);
-        (self.last_tick + tick * (self.idle_ticks + 1)).since(now)
+        let next_tick = self.last_tick + tick * (self.idle_ticks + 1);
+
+        let has_deferred_work = self.is_commit_deferred || !self.incoming.is_empty();
+        match self.batching.deadline() {
+            Some(deadline) if has_deferred_work => deadline.min(next_tick).since(now),
+            _ => next_tick.since(now),
+        }
     }
 
     /// Counts the ticks that have passed while the thread was sleeping.

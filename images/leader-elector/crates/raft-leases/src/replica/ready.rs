@@ -3,6 +3,7 @@
 
 use raft::eraftpb::{Message, MessageType, Snapshot};
 
+use super::batching::{Batching, is_renewal};
 use super::reads::QueryNumber;
 use super::{Completed, Options, Pending, Ready, Replica, StepResults};
 use crate::codec::Writer;
@@ -149,11 +150,34 @@ impl Replica {
             return;
         }
         self.incoming.extend(own_proposals);
-        if self.incoming.is_empty() {
+
+        let commit_index = self.node.raft.raft_log.committed;
+        self.batching
+            .advance(now, commit_index, self.incoming.len());
+        if self.batching.should_wait(&self.incoming) {
             return;
         }
+        if !self.incoming.is_empty() {
+            self.propose_incoming(now);
+        } else if self.is_commit_deferred {
+            self.set_commit_deferred(false);
+            self.node.raft.bcast_append();
+        }
+    }
 
+    /// Appends the waiting commands to the leader's log.
+    fn propose_incoming(&mut self, now: Boottime) {
         let mut batch = std::mem::take(&mut self.incoming);
+        let command_count = batch.len();
+
+        // No follower waits for the leader's own renewals, and several of them suggest that another entry will follow.
+        let log = &self.node.raft.raft_log;
+        let is_own_renewal = |it: &Proposal| it.origin == self.options.id && is_renewal(it);
+        let can_defer = command_count > 1
+            && log.committed == log.last_index()
+            && batch.iter().all(is_own_renewal);
+        self.set_commit_deferred(can_defer);
+
         // The token base is sent with each batch until it is applied, because any batch may be dropped.
         // Applying it twice does no harm.
         if let Some(init) = self.token_base() {
@@ -173,6 +197,17 @@ impl Replica {
             wire::encode_proposals(&part, &mut writer);
             let _ = self.node.propose(Vec::new(), writer.bytes);
         }
+        self.batching = Batching::Replicating {
+            index: self.node.raft.raft_log.last_index(),
+            command_count,
+            since: now,
+        };
+    }
+
+    /// Switches off the messages that only announce a new commit index, or switches them on again.
+    pub(super) fn set_commit_deferred(&mut self, is_deferred: bool) {
+        self.is_commit_deferred = is_deferred;
+        self.node.skip_bcast_commit(is_deferred);
     }
 
     /// The command that raises the lowest token, if the table does not have it yet.

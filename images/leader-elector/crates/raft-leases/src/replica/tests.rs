@@ -1,6 +1,8 @@
 //! Tests of replicas in a network without delays, one for each task of a replica. The simulation
 //! tests faults.
 
+mod batching;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

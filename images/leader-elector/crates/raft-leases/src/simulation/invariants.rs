@@ -44,7 +44,7 @@ impl InvariantChecker {
         let token = lease.token;
         match self.owners.insert(token, session) {
             Some(owner) if owner == session => return Ok(None),
-            Some(owner) => bail!("token {token} of {owner:?} and {session:?}"),
+            Some(owner) => bail!("two sessions have token {token}: {owner:?} and {session:?}"),
             None => {}
         }
         let range = self.tokens.entry(version).or_insert((token, token));

@@ -106,7 +106,12 @@ fn pod_changes_during_faults_keep_all_invariants() {
 
 #[test]
 fn a_vote_that_is_taken_without_a_majority_is_found() {
-    let words = ["two groups", "both lead", "not linearizable"];
+    let words = [
+        "two groups",
+        "two sessions",
+        "both lead",
+        "not linearizable",
+    ];
     is_found(1, with_pods(PodChanges::WithoutMajority), &words);
 }
 
