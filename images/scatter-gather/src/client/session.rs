@@ -2,7 +2,7 @@
 //!
 //! hyper passes requests to the task of a connection through a queue that cycles through two blocks of 32 slots. Only
 //! one slot is in use at a time, but all 20 KiB become resident, almost half the memory of a connection. So hyper's
-//! state is replaced after a few requests. The TCP and TLS connection stays open, and the leaf notices nothing.
+//! state is replaced before it needs the second block. The TCP and TLS connection stays open.
 
 use axum::body::Body;
 use axum::http::{Request, Response};
@@ -15,8 +15,9 @@ use super::{Stream, drive};
 
 /// Size of the buffer of a connection. It is small, because many leaves respond at the same time.
 const BUFFER_BYTES: usize = 16 * 1024;
-/// Number of requests after which a session is renewed. Their slots in hyper's queue fit into half a page.
-const REQUESTS_MAX: u8 = 7;
+/// Number of requests after which a session is renewed. They fit into the first block of hyper's queue. More frequent
+/// renewals save little memory, and cost CPU time.
+const REQUESTS_MAX: u8 = 30;
 
 /// The channel on which the task of a connection returns its stream.
 type StreamSender = oneshot::Sender<Box<dyn Stream>>;
