@@ -70,9 +70,9 @@ type Recent = BTreeMap<Vec<u8>, Vec<u8>>;
 pub(crate) struct Writing<'txn> {
     table: Table<'txn, &'static [u8], &'static [u8]>,
     recent: &'txn mut Recent,
-    /// The entry for the log. `None` once it does not fit: the transaction then ends with a commit of the database.
+    /// The entry for the log. `None` once it is larger than the whole log. Values then go straight to the database.
     changes: Option<Changes>,
-    log_free_bytes: usize,
+    log_bytes_max: usize,
 }
 
 /// Whether an error means that the disk or a quota is full, which may be temporary.
@@ -275,7 +275,7 @@ impl OpenFiles {
             table: self.transaction.open_table(RECORDS)?,
             recent: &mut self.recent,
             changes: Some(Changes::new()),
-            log_free_bytes: self.log.free_bytes(),
+            log_bytes_max: self.log.bytes_max(),
         };
         let result = change(&mut records)?;
         Ok((result, records.changes))
@@ -353,11 +353,11 @@ fn open_file(path: &Path) -> io::Result<File> {
 // === impl Writing ===
 
 impl Writing<'_> {
-    /// Adds a change to the entry for the log, unless the log is full.
+    /// Adds a change to the entry for the log, unless the entry would be too large.
     fn log(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         let bytes = key.len() + value.map_or(0, <[u8]>::len);
         match &mut self.changes {
-            Some(changes) if changes.bytes() + bytes <= self.log_free_bytes => {
+            Some(changes) if changes.bytes() + bytes <= self.log_bytes_max => {
                 changes.push(key, value)?
             }
             _ => self.changes = None,
@@ -372,6 +372,15 @@ impl Records for Writing<'_> {
             return Ok(Some(value.clone()));
         }
         Ok(self.table.get(key)?.map(|value| value.value().to_vec()))
+    }
+
+    fn inspect(&self, key: &[u8], look: &mut dyn FnMut(&[u8])) -> Result<()> {
+        if let Some(value) = self.recent.get(key) {
+            look(value);
+        } else if let Some(value) = self.table.get(key)? {
+            look(value.value());
+        }
+        Ok(())
     }
 
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {

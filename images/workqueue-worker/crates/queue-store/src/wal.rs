@@ -129,14 +129,14 @@ impl Wal {
         Ok(is_known)
     }
 
-    /// Size of the largest entry that still fits.
-    pub(crate) fn free_bytes(&self) -> usize {
-        self.bytes_max.saturating_sub(self.end)
+    /// Largest size of the file.
+    pub(crate) fn bytes_max(&self) -> usize {
+        self.bytes_max
     }
 
     /// Writes changes, and waits until they are on the disk. Returns false if the log is full.
     pub(crate) fn append(&mut self, changes: Changes) -> Result<bool> {
-        let fits = changes.bytes() <= self.free_bytes();
+        let fits = self.end + changes.bytes() <= self.bytes_max;
         if fits {
             self.write(changes)?;
         }

@@ -511,16 +511,16 @@ fn is_collecting(records: &dyn Records, number: StageNumber) -> Result<bool> {
 }
 
 fn read<T: DeserializeOwned>(records: &dyn Records, key: &[u8]) -> Result<Option<T>> {
-    let Some(bytes) = records.get(key)? else {
-        return Ok(None);
-    };
-    let value = serde_json::from_slice(&bytes).with_context(|| {
+    let mut value = None;
+    records.inspect(key, &mut |bytes| {
+        value = Some(serde_json::from_slice(bytes))
+    })?;
+    value.transpose().with_context(|| {
         let key = String::from_utf8_lossy(key);
         format!(
             "the record {key} of the queue is damaged; restore the queue from a backup or an export"
         )
-    })?;
-    Ok(Some(value))
+    })
 }
 
 fn write(records: &mut dyn Records, key: &[u8], value: &impl Serialize) -> Result<()> {

@@ -12,6 +12,17 @@ pub trait Records {
     /// The disk has failed. This holds for all methods.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>>;
 
+    /// Calls `look` with the value of a record, if there is one. A store may do this without copying the value.
+    ///
+    /// # Errors
+    /// See [`Records::get`].
+    fn inspect(&self, key: &[u8], look: &mut dyn FnMut(&[u8])) -> Result<()> {
+        if let Some(value) = self.get(key)? {
+            look(&value);
+        }
+        Ok(())
+    }
+
     /// Writes a record.
     ///
     /// # Errors
