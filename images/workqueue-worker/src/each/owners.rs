@@ -82,7 +82,7 @@ impl Source for EachSource {
         let mut owners = self.owners.lock();
 
         let is_new = |output: &Output| !owners.by_output.contains_key(&output.name);
-        let may_be_earlier = |output: &Output| is_new(output) && output.to.exists();
+        let may_be_earlier = |output: &Output| is_new(output) && output.exists;
         if !owners.has_earlier && outputs.iter().any(may_be_earlier) {
             owners.add_earlier(&self.local.broker, &self.each)?;
         }

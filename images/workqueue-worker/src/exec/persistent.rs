@@ -111,8 +111,9 @@ impl Persistent {
     ) -> io::Result<Ended> {
         let deadline = timeout.map(|timeout| Instant::now() + timeout);
         self.ready = false;
-        let line = format!("{item}\n");
-        let mut unsent = line.as_bytes();
+        let mut line = serde_json::to_vec(item)?;
+        line.push(b'\n');
+        let mut unsent = line.as_slice();
         let mut has_ended = false;
         loop {
             if let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {

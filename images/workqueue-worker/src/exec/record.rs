@@ -70,7 +70,7 @@ impl Record {
 
     /// Reads the last message of a supervisor that has ended.
     pub(super) fn read_exit_report(&mut self, control: UnixStream) {
-        let mut text = Vec::new();
+        let mut text = Vec::with_capacity(EXIT_REPORT_BYTES_MAX as usize);
         // A supervisor that was killed has sent nothing, and some other process may hold its end.
         if control.set_nonblocking(true).is_ok() {
             let _ = control.take(EXIT_REPORT_BYTES_MAX).read_to_end(&mut text);

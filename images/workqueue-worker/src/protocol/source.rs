@@ -45,6 +45,8 @@ pub(crate) struct Output {
     pub(crate) name: String,
     pub(crate) from: PathBuf,
     pub(crate) to: PathBuf,
+    /// Whether there was a file at `to` when the output was checked.
+    pub(crate) exists: bool,
 }
 
 /// Error: two inputs have the same output.

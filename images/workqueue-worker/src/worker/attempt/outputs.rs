@@ -68,12 +68,14 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
         let mut planned = Vec::new();
         for path in &paths {
             let name = path.strip_prefix(&dir).unwrap_or(path);
-            let unchanged = refuse(attempt, path, &to.join(name))?;
+            let exists = to.join(name).try_exists()?;
+            let unchanged = exists && refuse(attempt, path, &to.join(name))?;
             planned.extend(plan(attempt, path, name, unchanged)?);
             outputs.push(Output {
                 name: encoded_path(name),
                 from: path.clone(),
                 to: to.join(name),
+                exists,
             });
         }
         attempt.source.reserve(attempt.item, &outputs)?;
