@@ -438,6 +438,7 @@ fn seeds_that_found_duplicates_pass() {
         (660, Some(Extra::OldArchive)),
         (575, Some(Extra::Dates)),
         (1_141, Some(Extra::Outage)),
+        (2_590, Some(Extra::OldArchive)),
         (2_820, Some(Extra::Outage)),
         (3_038, Some(Extra::Logrotate)),
     ] {

@@ -12,7 +12,7 @@ use super::content::{end_within, opening};
 use super::template::Hour;
 use super::{OLDER_DIRS, file_id, same_content};
 use crate::archive::GenerationKey;
-use crate::disk::{File, Found, Source};
+use crate::disk::{File, Found, Source, WINDOW_BYTES};
 use crate::generation::unescaped;
 use crate::object::{Encoder, Label};
 use crate::period::Timestamps;
@@ -113,8 +113,39 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         }
         let has_skipped =
             self.may_replace_original() && self.catalog.has_more_than(candidates.len());
-        self.is_incomplete |= may_repeat || has_skipped;
+        self.is_incomplete |= may_repeat || has_skipped || self.repeats_namesake().await?;
         Ok(None)
+    }
+
+    /// Whether the file has lines of an earlier file of its name. A file that was restored with its modification time
+    /// continues that file's log, and no longer looks like a copy once it is written to.
+    async fn repeats_namesake(&mut self) -> Result<bool, Failure> {
+        if self.may_replace_original() {
+            return Ok(false);
+        }
+        let keys: Vec<_> = self
+            .catalog
+            .born_before(self.found.stat.modified_at)
+            .take(self.compared_count())
+            .cloned()
+            .collect();
+        self.catalog.take_samples(self.store, &keys).await?;
+
+        let name = self.found.path.file_name().unwrap_or_default();
+        // The logs of replicas often begin with the same few lines.
+        let is_namesake = |label: &Label| {
+            label.end >= WINDOW_BYTES && unescaped(&label.origin.name) == name.as_encoded_bytes()
+        };
+        for key in &keys {
+            if self.catalog.label(key).is_some_and(is_namesake) && self.has_sample(key).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn compared_count(&self) -> usize {
+        (COMPARED + self.existing_files.len()).min(COMPARED_MAX)
     }
 
     /// Whether the file may be the copy of a file that is gone. [`may_take_over`] accepts no other file for that.
@@ -126,7 +157,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
 
     /// The generations that are nearest to the last write of the file, and then the latest ones.
     fn originals(&self) -> Vec<GenerationKey> {
-        let count = (COMPARED + self.existing_files.len()).min(COMPARED_MAX);
+        let count = self.compared_count();
         let count_by_time = if self.may_replace_original() {
             count
         } else {
