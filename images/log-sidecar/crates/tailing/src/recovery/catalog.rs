@@ -44,6 +44,8 @@ pub(super) struct Catalog {
     emptied: BTreeSet<(usize, GenerationKey)>,
     claimed: BTreeSet<GenerationKey>,
     samples: BTreeMap<GenerationKey, Sample>,
+    /// Number of keys that were listed for the samples.
+    sampled_keys: usize,
     /// The first bytes of the samples that were downloaded.
     pub(super) openings: BTreeMap<GenerationKey, Vec<u8>>,
 }
@@ -312,9 +314,17 @@ impl Catalog {
                 .collect();
             let samples =
                 try_join_all(keys.iter().map(|(_, _, dir)| Sample::read(store, dir))).await?;
-            self.samples.extend(keys.into_iter().zip(samples));
+            for (key, (sample, key_count)) in keys.into_iter().zip(samples) {
+                self.samples.insert(key, sample);
+                self.sampled_keys += key_count;
+            }
         }
         Ok(())
+    }
+
+    /// Whether all samples together have listed less than one page of keys.
+    pub(super) fn are_samples_cheap(&self) -> bool {
+        self.sampled_keys < PAGE_KEYS
     }
 
     pub(super) fn sample(&self, key: &GenerationKey) -> &Sample {
@@ -406,8 +416,10 @@ impl Dir {
 // === impl Sample ===
 
 impl Sample {
-    async fn read(store: &impl Reader, dir: &str) -> Result<Self, Failure> {
+    /// Also returns the number of keys that were listed.
+    async fn read(store: &impl Reader, dir: &str) -> Result<(Self, usize), Failure> {
         let mut objects = store.list_first(dir, PAGE_KEYS).await?;
+        let key_count = objects.len();
         objects
             .retain(|object| archive::parse(&object.key).is_some_and(|(_, start)| start.is_some()));
         // Lifecycle rules take the oldest objects first, so a later one may still be readable.
@@ -415,12 +427,12 @@ impl Sample {
         let mut sample = Self::Missing;
         for object in objects.into_iter().take(1).chain(last) {
             match store.label(&object.key, object.bytes).await {
-                Ok(Some(label)) => return Ok(Self::Object(Box::new((object, label)))),
+                Ok(Some(label)) => return Ok((Self::Object(Box::new((object, label))), key_count)),
                 Ok(None) => {}
                 Err(Failure::Unreadable { .. }) => sample = Self::Unreadable,
                 Err(failure) => return Err(failure),
             }
         }
-        Ok(sample)
+        Ok((sample, key_count))
     }
 }

@@ -10,7 +10,7 @@ use super::catalog::{Catalog, FileId, SAMPLED_AT_ONCE, Sample};
 use super::comparison::{Common, Comparison};
 use super::content::{end_within, opening};
 use super::template::Hour;
-use super::{OLDER_DIRS, file_id, same_content};
+use super::{NUMBERED, OLDER_DIRS, file_id, same_content};
 use crate::archive::GenerationKey;
 use crate::disk::{File, Found, Source, WINDOW_BYTES};
 use crate::generation::unescaped;
@@ -129,16 +129,22 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
             .take(self.compared_count())
             .cloned()
             .collect();
-        self.catalog.take_samples(self.store, &keys).await?;
 
         let name = self.found.path.file_name().unwrap_or_default();
         // The logs of replicas often begin with the same few lines.
         let is_namesake = |label: &Label| {
             label.end >= WINDOW_BYTES && unescaped(&label.origin.name) == name.as_encoded_bytes()
         };
-        for key in &keys {
-            if self.catalog.label(key).is_some_and(is_namesake) && self.has_sample(key).await? {
-                return Ok(true);
+        for keys in keys.chunks(NUMBERED) {
+            self.catalog.take_samples(self.store, keys).await?;
+            for key in keys {
+                if self.catalog.label(key).is_some_and(is_namesake) && self.has_sample(key).await? {
+                    return Ok(true);
+                }
+            }
+            // Every new pod gets here, and only the latest generations must be read anyway.
+            if !self.catalog.are_samples_cheap() {
+                break;
             }
         }
         Ok(false)
