@@ -441,6 +441,8 @@ fn seeds_that_found_duplicates_pass() {
         (2_590, Some(Extra::OldArchive)),
         (2_820, Some(Extra::Outage)),
         (3_038, Some(Extra::Logrotate)),
+        (8_236, Some(Extra::OldArchive)),
+        (9_905, Some(Extra::OldArchive)),
     ] {
         play(seed, life_of(seed, extra), None, false);
     }

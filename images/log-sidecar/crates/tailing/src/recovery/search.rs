@@ -211,12 +211,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         key: &GenerationKey,
         (listed, label): &(Listed, Label),
     ) -> Result<Option<u64>, Failure> {
-        let has_byte = |offset| {
-            self.file
-                .read_at(&mut [0], offset)
-                .is_ok_and(|length| length > 0)
-        };
-        if !has_byte(label.start) || has_byte(label.end.saturating_sub(1)) {
+        if !self.has_byte(label.start) || self.has_byte(label.end.saturating_sub(1)) {
             return Ok(None);
         }
         let saved = match self.catalog.openings.entry(key.clone()) {
@@ -232,6 +227,12 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
             return Ok(None);
         }
         end_within(self.store, self.file, (listed, label)).await
+    }
+
+    fn has_byte(&self, offset: u64) -> bool {
+        self.file
+            .read_at(&mut [0], offset)
+            .is_ok_and(|length| length > 0)
     }
 
     /// Whether a generation is of another file, which may have been truncated after it was copied to this one.
@@ -256,8 +257,10 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
             may_be_copy(&name, path, &stat)
                 && (is_emptied || may_take_over(&name, path, &stat, false))
         };
-        for key in self.with_successors(key).await?.iter().rev() {
+        for (later_count, key) in self.with_successors(key).await?.iter().rev().enumerate() {
             if let Some(common) = self.compare(key, &is_related).await? {
+                // The later generations did not match as a whole, but may have the rest of the file.
+                self.is_incomplete |= later_count > 0 && self.has_byte(common.end);
                 return Ok(Some(common));
             }
         }
