@@ -63,8 +63,6 @@ pub(super) fn interface_and_program(
         if supervisor.is_finished() {
             return Ok(None);
         }
-        // This thread wakes up during the program's `exec`, and often takes its CPU. The program goes first.
-        std::thread::yield_now();
         return Ok(Interface::start(&loaded, supervisor, tee)
             .map_err(report_missing_interface)
             .ok());
