@@ -78,7 +78,7 @@ impl<'a> Request<'a> {
             is_multiline: false,
             lines_before: 0,
             lines_after: 0,
-            is_ordered: args.ordered,
+            is_ordered: args.ordered && !args.unordered,
         };
         if request.since > request.until {
             let message = format!(
