@@ -14,7 +14,7 @@ use crate::times::whole_seconds;
 /// Dividing fewer objects takes about as many requests as downloading them.
 const DIVIDED_OBJECTS_MIN: usize = 3;
 
-/// What the labels prove about the timestamps in an object.
+/// The position of an object's timestamps relative to the requested window.
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub(super) enum Times {
     /// Some may be in the window.

@@ -29,7 +29,7 @@ pub(super) enum Minute {
         head: Vec<u8>,
         /// Offset of the candidate in `head`.
         colon: usize,
-        /// What follows the seconds, such as the zone.
+        /// The rest of the timestamp after the seconds, such as its time zone.
         tail: Vec<u8>,
     },
     Epoch {

@@ -1,4 +1,4 @@
-//! What the queue derives for each stage when it opens with a pipeline.
+//! Holds each stage's stored number, version and gathers, which the queue derives from the pipeline when it opens.
 
 use anyhow::Result;
 

@@ -1,6 +1,6 @@
 //! The counters and clocks of the whole queue.
 //!
-//! Its time, sequence numbers and epochs never go back, and a stage never loses its number.
+//! The queue's time, sequence numbers and epochs are monotonic, and each stage keeps the number in its storage keys.
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
