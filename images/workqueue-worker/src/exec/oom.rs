@@ -11,7 +11,8 @@ pub(super) fn kills() -> Option<u64> {
     read_kills(events_file()?)
 }
 
-/// The file stays open, because it is read before every command.
+/// The file stays open, because it is read before every command. [`processes::oom_kills`] would find and open
+/// it each time.
 fn events_file() -> Option<&'static File> {
     static FILE: OnceLock<File> = OnceLock::new();
 
