@@ -280,11 +280,6 @@ impl Attempt<'_> {
 
     /// The cause and the verdict for the exit code of a failed command. `None` if the command has succeeded.
     fn meaning(&self, code: u8) -> Option<(String, Verdict)> {
-        let cause = match code {
-            // Linux has 64 signals. Shells report them with these codes.
-            129..=192 => format!("exit {code} (signal {})", code - 128),
-            _ => format!("exit {code}"),
-        };
         let verdict = match (self.run.exit_codes.get(&code), code) {
             (Some(ExitMeaning::Ok), _) | (None, 0) => return None,
             (Some(ExitMeaning::Retry), _) => Verdict::Retry,
@@ -292,7 +287,7 @@ impl Attempt<'_> {
             (None, code) if NOT_RUN.contains(&code) => Verdict::Misconfigured,
             _ => Verdict::Retry,
         };
-        Some((cause, verdict))
+        Some((Failure::exit_cause(code), verdict))
     }
 
     /// Default name of the output: the name of the input. If inputs were gathered, also if there is only one

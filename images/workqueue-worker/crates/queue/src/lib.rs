@@ -10,6 +10,7 @@
 
 pub mod pipeline;
 
+mod cause;
 mod id;
 mod item;
 mod list;

@@ -10,6 +10,7 @@ use timestamps::WallMs;
 
 use super::key::StageNumber;
 use super::{Cause, CauseList, Item, State, Transaction, key};
+use crate::cause::CauseKind;
 use crate::pipeline::StagePosition;
 use crate::records::Record;
 
@@ -191,8 +192,11 @@ pub(super) fn cause_of(item: &Item) -> String {
     };
     let mut text = failure.cause.clone();
     // The exit code alone says little. Other causes are sentences already.
-    let last_line = failure.log.lines().rfind(|line| !line.trim().is_empty());
-    if let Some(line) = last_line.filter(|_| text.starts_with("exit ")) {
+    let last_line = match failure.cause_kind() {
+        CauseKind::Exit => failure.log.lines().rfind(|line| !line.trim().is_empty()),
+        CauseKind::Other => None,
+    };
+    if let Some(line) = last_line {
         text.push_str(": ");
         text.push_str(line.trim());
     }
