@@ -28,7 +28,8 @@ use parking_lot::Mutex;
 use queue::name::decoded_path;
 use queue::pipeline::{Pipeline, Resources, Run, StagePosition};
 use queue::{
-    Beat, Claim, Claimed, Epoch, Failure, Held, Item, ItemId, Outcome, Report, Verdict, ask,
+    Beat, Claim, Claimed, Epoch, Failure, Held, Item, ItemId, Outcome, Report, Verdict, WorkerName,
+    ask,
 };
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
@@ -112,7 +113,7 @@ struct IdleThread {
 /// Runs commands until it is stopped.
 pub(crate) struct Worker {
     /// Name that no other worker has, and that changes with each start.
-    name: String,
+    name: WorkerName,
     source: Arc<dyn Source>,
     /// The latest pipeline. Running commands finish with the one with which they began.
     pipeline: NamedMutex<Arc<Pipeline>>,
@@ -231,7 +232,7 @@ impl Worker {
     }
 
     /// The name under which the queue knows this worker.
-    pub(crate) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &WorkerName {
         &self.name
     }
 

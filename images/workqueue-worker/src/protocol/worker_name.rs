@@ -3,16 +3,17 @@
 use std::os::unix::fs::MetadataExt;
 use std::time::UNIX_EPOCH;
 
+use queue::WorkerName;
 use queue::name::hash;
 
 /// A name that no other worker has, and that changes with each start.
-pub(crate) fn unique() -> String {
+pub(crate) fn unique() -> WorkerName {
     let started = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
-    format!("{started:x}-{}-{}", std::process::id(), own_file_system())
+    format!("{started:x}-{}-{}", std::process::id(), own_file_system()).into()
 }
 
 /// The part of a worker's name that identifies its root file system.
-pub(crate) fn file_system_of(worker: &str) -> &str {
+pub(crate) fn file_system_of(worker: &WorkerName) -> &str {
     worker.rsplit('-').next().unwrap_or(worker)
 }
 

@@ -1,4 +1,5 @@
-//! The texts that identify items and submissions. Each kind has a type, so that one cannot be passed for the other.
+//! The texts that identify items, submissions and workers. Each kind has a type, so that one cannot be
+//! passed for another.
 
 use std::borrow::{Borrow, Cow};
 use std::fmt;
@@ -91,4 +92,9 @@ text_id! {
 text_id! {
     /// The name of a submission.
     RunName
+}
+
+text_id! {
+    /// The name of a worker process. A restarted worker has a new name.
+    WorkerName
 }

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
-use crate::id::{ItemId, RunName};
+use crate::id::{ItemId, RunName, WorkerName};
 use crate::list::{Element, List};
 
 /// Metadata of an item or a file: names with any JSON values.
@@ -151,8 +151,8 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub crashes: u64,
     /// The worker that has, or last had, the item.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub worker: String,
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub worker: WorkerName,
     /// When the item was created, in milliseconds since 1970.
     #[serde(rename = "created_ms")]
     #[schemars(with = "u64")]

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use queue::{Choice, State, ask};
+use queue::{Choice, State, WorkerName, ask};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::sync::oneshot;
@@ -31,7 +31,7 @@ pub(crate) struct WorkerList {
 #[derive(Default, JsonSchema, Serialize)]
 pub(crate) struct WorkerEntry {
     /// Name of the worker, as its own `ctl status` shows it.
-    pub(crate) name: String,
+    pub(crate) name: WorkerName,
     /// Number of items that the worker has, for each stage.
     pub(crate) running: BTreeMap<String, u64>,
     /// Number of further items that the worker waits for.
@@ -39,12 +39,12 @@ pub(crate) struct WorkerEntry {
 }
 
 /// The name of each waiting worker, with the number of items that it would take.
-pub(super) type WaitingWorkers = Vec<(String, u64)>;
+pub(super) type WaitingWorkers = Vec<(WorkerName, u64)>;
 
 impl Broker {
     /// Lists the workers.
     pub(crate) async fn workers(&self) -> Result<WorkerList, AskError> {
-        let mut workers: BTreeMap<String, WorkerEntry> = BTreeMap::new();
+        let mut workers: BTreeMap<WorkerName, WorkerEntry> = BTreeMap::new();
         let (sender, waiting) = oneshot::channel();
         // If the thread has ended, the receiver returns an error.
         let _ = self.messages.send(Message::WaitingWorkers(sender));

@@ -7,7 +7,7 @@ use anyhow::Result;
 use timestamps::WallMs;
 
 use super::{Beat, Claim, Content, Failure, Item, State, Timing, Transaction, Verdict, key};
-use crate::id::ItemId;
+use crate::id::{ItemId, WorkerName};
 use crate::pipeline::{Stage, StagePosition};
 use crate::records::key_after;
 
@@ -170,7 +170,12 @@ impl Transaction<'_> {
     }
 
     /// Leases the next item of a stage.
-    fn begin(&mut self, at: StagePosition, stage: &Stage, worker: &str) -> Result<Option<Item>> {
+    fn begin(
+        &mut self,
+        at: StagePosition,
+        stage: &Stage,
+        worker: &WorkerName,
+    ) -> Result<Option<Item>> {
         let now = self.now;
         let number = self.number(at);
         let stage_record = self.stage_record(at);
@@ -200,7 +205,7 @@ impl Transaction<'_> {
             }
             self.stage_record(at).count_start();
             item.epoch = item.epoch.next();
-            worker.clone_into(&mut item.worker);
+            item.worker.clone_from(worker);
             item.started_at = now;
             let wait = Timing::Wait(now.since(item.changed_at));
             self.queue.timings.push((stage.name.as_str().into(), wait));

@@ -18,7 +18,7 @@ pub use self::overview::{
 pub use self::rerun::{
     Published, PublishedFile, PublishedQuery, StaleResult, Staleness, UnusedEdit,
 };
-use crate::id::{ItemId, RunName};
+use crate::id::{ItemId, RunName, WorkerName};
 use crate::item::{Epoch, Failure, File, Item, Meta, Run, Usage};
 use crate::name::is_inside;
 use crate::notify::{Event, EventNumber, Notify};
@@ -349,7 +349,7 @@ pub struct PlannedOutput {
 #[serde(deny_unknown_fields)]
 pub struct Claim {
     /// Unique name of the worker process. A restarted worker needs a new name.
-    pub worker: String,
+    pub worker: WorkerName,
     /// Stages from which the worker takes items. If empty, all stages.
     #[serde(default)]
     pub stages: Vec<String>,

@@ -74,7 +74,7 @@ impl Bench {
 
     pub(super) fn claim(&mut self, max: u64) -> Vec<Item> {
         let claim = Claim {
-            worker: "w".to_owned(),
+            worker: "w".into(),
             max,
             ..Claim::default()
         };
