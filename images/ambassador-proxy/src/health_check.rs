@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use cache_protocol::Protocol;
 use management::lifecycle::moment;
-use routing::Failure;
 use routing::config::PoolConfig;
 use routing::ejection::Version;
+use routing::{Failure, ServerIndex};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info};
 
@@ -59,7 +59,7 @@ pub(crate) async fn run(workers: Arc<Workers>, timer_origin: Instant) {
         // The tasks are cancelled when `tasks` is dropped, which happens after each reload.
         let mut tasks = tokio::task::JoinSet::new();
         for pool in workers.pools() {
-            for (index, server) in pool.health.servers.iter().enumerate() {
+            for (index, server) in pool.health.servers.iter_enumerated() {
                 if pool.conf.is_replica(index) {
                     tasks.spawn(replica::watch(Arc::clone(&workers), pool.clone(), index));
                 } else if !pool.health.has_health_checks() {
@@ -81,7 +81,7 @@ pub(crate) async fn run(workers: Arc<Workers>, timer_origin: Instant) {
 }
 
 /// Checks a server while it fails or is ejected, and finds out its version.
-async fn watch_server(workers: Arc<Workers>, pool: ServedPool, index: usize, rounds: Rounds) {
+async fn watch_server(workers: Arc<Workers>, pool: ServedPool, index: ServerIndex, rounds: Rounds) {
     let server = &pool.health.servers[index];
     let link = &pool.links[index];
     loop {
@@ -111,7 +111,7 @@ async fn watch_server(workers: Arc<Workers>, pool: ServedPool, index: usize, rou
 }
 
 /// Notices that a server works again by its replies to clients, for pools whose servers get no health checks.
-async fn watch_replies(pool: ServedPool, index: usize) {
+async fn watch_replies(pool: ServedPool, index: ServerIndex) {
     let link = &pool.links[index];
     loop {
         if !link.is_failing() {
@@ -125,7 +125,7 @@ async fn watch_replies(pool: ServedPool, index: usize) {
 /// Waits for `pause`. Returns whether the server has replied to a client meanwhile, and has not failed since.
 async fn replies_to_clients(
     pool: &ServedPool,
-    index: usize,
+    index: ServerIndex,
     pause: impl Future<Output = ()>,
 ) -> bool {
     let previous_replies = reply_count(pool, index);
@@ -134,12 +134,12 @@ async fn replies_to_clients(
 }
 
 /// The number of replies that a server has sent to clients.
-fn reply_count(pool: &ServedPool, index: usize) -> u64 {
+fn reply_count(pool: &ServedPool, index: ServerIndex) -> u64 {
     pool.server_total(index, |it| &it.responses)
 }
 
 /// Whether a server has sent more than `previous_replies` replies to clients, and has not failed since.
-fn serves_clients(pool: &ServedPool, index: usize, previous_replies: u64) -> bool {
+fn serves_clients(pool: &ServedPool, index: ServerIndex, previous_replies: u64) -> bool {
     let server = &pool.health.servers[index];
     reply_count(pool, index) > previous_replies
         && server.is_live()
@@ -148,7 +148,7 @@ fn serves_clients(pool: &ServedPool, index: usize, previous_replies: u64) -> boo
 
 /// Checks a server that has failed and still gets requests. Its recovery is noted only after a pause, so that a server
 /// that fails now and then does not fill the log.
-async fn check_failing(pool: &ServedPool, index: usize, rounds: Rounds) {
+async fn check_failing(pool: &ServedPool, index: ServerIndex, rounds: Rounds) {
     let previous_replies = reply_count(pool, index);
     let pause_end = Instant::now() + RETRY_PAUSE;
     let result = query(pool, index, Probe::Ping).await;
@@ -168,7 +168,7 @@ async fn check_failing(pool: &ServedPool, index: usize, rounds: Rounds) {
 }
 
 /// Restores an ejected server if it replies.
-async fn check_ejected(pool: &ServedPool, index: usize, workers: &Workers) {
+async fn check_ejected(pool: &ServedPool, index: ServerIndex, workers: &Workers) {
     let server = &pool.health.servers[index];
     match query(pool, index, Probe::Ping).await {
         Ok(_) => {
@@ -185,7 +185,7 @@ async fn check_ejected(pool: &ServedPool, index: usize, workers: &Workers) {
 }
 
 /// Queries the version of a server and stores it.
-async fn query_version(pool: &ServedPool, index: usize, rounds: Rounds) {
+async fn query_version(pool: &ServedPool, index: ServerIndex, rounds: Rounds) {
     let server = &pool.health.servers[index];
     let link = &pool.links[index];
     match query(pool, index, Probe::Version).await {
@@ -209,7 +209,7 @@ async fn query_version(pool: &ServedPool, index: usize, rounds: Rounds) {
 }
 
 /// Connects to a server and sends a probe. Returns the text of the reply, which for [`Probe::Version`] is the version.
-async fn query(pool: &ServedPool, index: usize, probe: Probe) -> Result<String, ServerError> {
+async fn query(pool: &ServedPool, index: ServerIndex, probe: Probe) -> Result<String, ServerError> {
     let server = &pool.health.servers[index];
     let target = Target {
         address: &server.address,

@@ -8,6 +8,7 @@ mod tests;
 
 use std::fmt;
 
+use routing::TableIndex;
 use routing::config::PoolConfig;
 use routing::placement::Slot;
 use serde::Serialize;
@@ -69,16 +70,16 @@ pub(crate) fn locate(pool: &PoolConfig, key: &[u8]) -> Explanation {
         .locate(key, || 0)
         .filter(|_| found != Slot::AnyServer)
         .map(|index| {
-            let server = &pool.servers[index as usize];
+            let server = &pool.servers[index];
             Server {
-                index,
+                index: index.position() as u32,
                 label: server.label.clone(),
                 address: match server.address.primary_name() {
                     Some(name) => format!("the primary {name}"),
                     None => server.address.to_string(),
                 },
                 weight: server.weight,
-                share: ring.shares()[index as usize],
+                share: ring.shares()[index.position()],
                 line: server.line,
             }
         });

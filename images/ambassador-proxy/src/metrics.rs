@@ -77,8 +77,7 @@ pub(crate) fn read(
             let name = pool.conf.name.as_str();
             pool.health
                 .servers
-                .iter()
-                .enumerate()
+                .iter_enumerated()
                 .map(move |(index, server)| (pool, index, server, [name, &server.label]))
         })
     };
@@ -212,7 +211,7 @@ impl TrafficSource for Workers {
                 messages_out: pool.total(|it| &it.responses),
                 errors: clients(|stats| stats.client_err.get() + stats.forward_error.get()),
             });
-            for (index, server) in pool.health.servers.iter().enumerate() {
+            for (index, server) in pool.health.servers.iter_enumerated() {
                 let total = |counter| pool.server_total(index, counter);
                 let open = total(|it| &it.server_connections);
                 let failed = total(|it| &it.server_err);

@@ -11,9 +11,9 @@ use cache_protocol::Protocol;
 use management::LoggedReasons;
 use parking_lot::Mutex;
 use resolver::Name;
-use routing::Failure;
 use routing::config::PoolConfig;
 use routing::ejection::{Server, ServerHooks};
+use routing::{Failure, ServerIndex};
 use timestamps::WallUs;
 use tokio::sync::Notify;
 use tracing::{info, warn};
@@ -56,7 +56,7 @@ struct Failing {
 }
 
 impl ServerLink {
-    pub(crate) fn new(conf: &PoolConfig, index: usize, source: &PoolSource) -> ServerLink {
+    pub(crate) fn new(conf: &PoolConfig, index: ServerIndex, source: &PoolSource) -> ServerLink {
         let server = &conf.servers[index];
         ServerLink {
             is_replica: conf.is_replica(index),

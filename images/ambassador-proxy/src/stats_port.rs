@@ -14,6 +14,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
 use management::{ImageMetrics, LargeResponses, Listener, Problem, Slot};
+use routing::ServerIndex;
 use routing::counters::{Descriptions, PoolStats, ServerStats};
 use serde_json::{Map, Value, json};
 use tokio::io::AsyncWriteExt;
@@ -161,7 +162,7 @@ pub(crate) fn pool_values(pool: &ServedPool) -> Vec<u64> {
 }
 
 /// The counters of a server, added up over all workers. Their order is that of [`ServerStats::DESCRIPTIONS`].
-pub(crate) fn server_values(pool: &ServedPool, index: usize) -> Vec<u64> {
+pub(crate) fn server_values(pool: &ServedPool, index: ServerIndex) -> Vec<u64> {
     let workers = pool.counters.iter();
     let sum = add_up(workers.map(|counters| counters.servers[index].values()));
     let time_us = pool.links[index].ejected_at().ticks();
@@ -200,7 +201,7 @@ fn json_members(descriptions: Descriptions, values: Vec<u64>) -> Map<String, Val
 /// The statistics of a pool and its servers.
 fn pool_json(pool: &ServedPool) -> Value {
     let mut members = json_members(PoolStats::DESCRIPTIONS, pool_values(pool));
-    for (index, server) in pool.health.servers.iter().enumerate() {
+    for (index, server) in pool.health.servers.iter_enumerated() {
         let values = json_members(ServerStats::DESCRIPTIONS, server_values(pool, index));
         members.insert(server.label.clone(), values.into());
     }

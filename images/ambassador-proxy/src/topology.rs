@@ -151,17 +151,14 @@ pub(crate) fn apply(configured: &PoolConfig, discoveries: &[Arc<Discovery>]) -> 
         conf.slots.clone_from(&topology.slots);
     } else if let Some(name) = &configured.sentinel {
         // A pool needs a server, and a Sentinel must not get the requests of clients.
-        conf.servers = vec![server(name.clone(), Address::unknown_primary(name))];
+        conf.servers = vec![server(name.clone(), Address::unknown_primary(name))].into();
     }
 
     let replicas = topologies.iter().flatten().flat_map(|it| &it.replicas);
     for replica in replicas.filter(|_| configured.read_from_replicas) {
         // With a label of its own, a server that changes its role loses its connections.
         let label = format!("replica:{}", replica.address);
-        if let Some(primary) = conf
-            .primaries()
-            .iter()
-            .position(|it| it.address == replica.primary)
+        if let Some(primary) = conf.find_primary(|it| it.address == replica.primary)
             && conf.servers.iter().all(|it| it.label != label)
         {
             conf.servers.push(server(label, replica.address.clone()));

@@ -32,7 +32,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use mio::{Events, Poll, Token};
 use routing::counters::WorkerStats;
-use routing::{Budget, ClientIndex, Core, TableIndex, UpstreamIndex};
+use routing::{Budget, ClientIndex, Core, PoolIndex, TableIndex, UpstreamIndex};
 use timestamps::{MonotonicUs, WallUs};
 
 use accept::PoolListener;
@@ -80,7 +80,7 @@ pub(crate) struct Worker {
     listeners: Vec<Option<PoolListener>>,
     lingering: Lingering,
     /// Index in the core of each pool, in the order of the configuration.
-    pool_indices: Vec<usize>,
+    pool_indices: Vec<PoolIndex>,
     commands: mpsc::Receiver<Command>,
     read_buffer: Box<[u8]>,
     /// Clients that may have sent more than was read in the last turn.

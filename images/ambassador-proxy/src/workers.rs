@@ -10,7 +10,7 @@ use management::{Latency, NamedMutex};
 use routing::config::{Listen, PoolConfig};
 use routing::counters::{Counter, PoolCounters, ServerStats};
 use routing::ejection::{PoolHealth, Server};
-use routing::{Budget, PoolPlan};
+use routing::{Budget, PerServer, PoolPlan, ServerIndex};
 use timestamps::MonotonicMs;
 use tokio::sync::watch;
 
@@ -30,7 +30,7 @@ pub(crate) struct ServedPool {
     /// Which servers are ejected.
     pub health: Arc<PoolHealth>,
     /// The link to each server, in the order of the configuration.
-    pub links: Vec<Arc<ServerLink>>,
+    pub links: PerServer<Arc<ServerLink>>,
     /// The counters of each worker.
     pub counters: Vec<Arc<PoolCounters>>,
     /// The latency of a sample of the requests of all workers.
@@ -394,8 +394,8 @@ impl ServedPool {
     /// A pool with this configuration. The counters and the ejected servers of the `previous` configuration are kept.
     fn new(source: PoolSource, previous: Option<&ServedPool>, workers: usize) -> ServedPool {
         let conf = source.effective();
-        let mut links = Vec::with_capacity(conf.servers.len());
-        for (index, server) in conf.servers.iter().enumerate() {
+        let mut links = PerServer::with_capacity(conf.servers.len());
+        for (index, server) in conf.servers.iter_enumerated() {
             let old_link = previous.and_then(|old| Some(&old.links[old.health.position(server)?]));
             let link = match old_link {
                 Some(link) => Arc::clone(link),
@@ -426,7 +426,11 @@ impl ServedPool {
     }
 
     /// A counter of the server with this index, summed over all workers.
-    pub(crate) fn server_total(&self, index: usize, counter: fn(&ServerStats) -> &Counter) -> u64 {
+    pub(crate) fn server_total(
+        &self,
+        index: ServerIndex,
+        counter: fn(&ServerStats) -> &Counter,
+    ) -> u64 {
         self.counters
             .iter()
             .map(|it| counter(&it.servers[index]).get())
@@ -444,7 +448,7 @@ impl ServedPool {
 
     /// The servers without the replicas.
     pub(crate) fn primaries(&self) -> &[Arc<Server>] {
-        &self.health.servers[..self.conf.primaries().len()]
+        &self.health.servers.as_slice()[..self.conf.primaries().len()]
     }
 
     /// Each server with its link, in the order of the configuration.

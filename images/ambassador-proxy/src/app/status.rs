@@ -123,7 +123,7 @@ fn describe_pool(pool: &ServedPool) -> String {
 }
 
 fn add_servers(pool: &ServedPool, recent_since: MonotonicUs, table: &mut Table) {
-    for (index, server) in pool.health.servers.iter().enumerate() {
+    for (index, server) in pool.health.servers.iter_enumerated() {
         let total = |counter| pool.server_total(index, counter);
         let (level, state) = health(
             server,

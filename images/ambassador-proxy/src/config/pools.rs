@@ -167,7 +167,7 @@ impl Reader {
         let tls = keys.tls.as_ref().map(|tls| tls.field(body));
         let mut pool = keys.into_pool(name.text.clone(), name.line);
         if let Some(shards) = &shards {
-            pool.sentinel_shards = self.servers(shards, shard, SHARD_FORM);
+            pool.sentinel_shards = self.servers(shards, shard, SHARD_FORM).into();
         }
         if let Some(servers) = servers {
             let parse = if pool.has_discovery() || shards.is_some() {
@@ -175,7 +175,7 @@ impl Reader {
             } else {
                 server
             };
-            pool.servers = self.servers(&servers, parse, SERVER_FORM);
+            pool.servers = self.servers(&servers, parse, SERVER_FORM).into();
         }
         match tls.as_ref().map(access::tls) {
             Some(Ok(settings)) => pool.tls = settings,

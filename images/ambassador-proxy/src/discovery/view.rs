@@ -10,6 +10,7 @@ use std::cmp::Reverse;
 
 use routing::config::{Address, SlotRange};
 use routing::slots::SLOTS;
+use routing::{ServerIndex, TableIndex};
 
 use crate::access::ServerError;
 use crate::session::Reply;
@@ -118,7 +119,10 @@ impl View {
         }
 
         let slots = ranges.into_iter().filter_map(|(slots, owner)| {
-            let server = primaries.iter().position(|primary| *primary == owner)?;
+            let server = primaries
+                .iter()
+                .position(|primary| *primary == owner)
+                .map(ServerIndex::new)?;
             Some(SlotRange { slots, server })
         });
         let epoch = info.info("cluster_current_epoch");

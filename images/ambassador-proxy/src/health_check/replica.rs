@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cache_protocol::replication::is_usable_replica;
-use routing::Failure;
+use routing::{Failure, ServerIndex};
 use tokio::time::{sleep, timeout};
 
 use super::{DEFAULT_TIMEOUT, RETRY_PAUSE};
@@ -15,7 +15,7 @@ use crate::workers::{ServedPool, Workers};
 /// The further pause between two checks of a replica that works.
 const PAUSE_AT_REST: Duration = Duration::from_secs(4);
 
-pub(super) async fn watch(workers: Arc<Workers>, pool: ServedPool, index: usize) {
+pub(super) async fn watch(workers: Arc<Workers>, pool: ServedPool, index: ServerIndex) {
     let server = &pool.health.servers[index];
     let link = &pool.links[index];
     loop {
@@ -37,7 +37,7 @@ pub(super) async fn watch(workers: Arc<Workers>, pool: ServedPool, index: usize)
     }
 }
 
-async fn check(pool: &ServedPool, index: usize) -> Result<(), ServerError> {
+async fn check(pool: &ServedPool, index: ServerIndex) -> Result<(), ServerError> {
     let target = Target {
         address: &pool.health.servers[index].address,
         access: &pool.source.access,

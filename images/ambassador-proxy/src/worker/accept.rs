@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Write};
 use std::time::Duration;
 
 use mio::{Interest, Token};
-use routing::TableIndex;
+use routing::{PoolIndex, TableIndex};
 use timestamps::MonotonicUs;
 
 use super::connection::Connection;
@@ -22,7 +22,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) struct PoolListener {
     pub(super) listener: Listener,
     /// Index of the pool in the core.
-    pub(super) pool: usize,
+    pub(super) pool: PoolIndex,
     /// Whether clients may wait to be accepted. Epoll reports new clients only once.
     pub(super) may_have_clients: bool,
     /// After a failure, the worker does not accept clients before this time.
@@ -87,7 +87,7 @@ impl Worker {
         }
     }
 
-    fn add_client(&mut self, pool: usize, mut socket: Socket) {
+    fn add_client(&mut self, pool: PoolIndex, mut socket: Socket) {
         let id = match self.core.accept(pool) {
             Ok(id) => id,
             Err(refusal) => {

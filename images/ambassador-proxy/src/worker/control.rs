@@ -6,9 +6,9 @@ use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use mio::Token;
-use routing::PoolPlan;
 use routing::counters::WorkerStats;
 use routing::ejection::Server;
+use routing::{PoolIndex, PoolPlan};
 use timestamps::MonotonicUs;
 
 use super::accept::PoolListener;
@@ -135,7 +135,7 @@ impl Worker {
     ///
     /// # Errors
     /// The listener could not be added to epoll. The worker has to stop, because it would not notice new clients.
-    fn listen(&mut self, pool: usize, mut listener: Listener) -> io::Result<()> {
+    fn listen(&mut self, pool: PoolIndex, mut listener: Listener) -> io::Result<()> {
         let index = self.listeners.len();
         let token = Token(index << 2 | KIND_LISTENER);
         listener.register(self.poll.registry(), token)?;

@@ -17,6 +17,7 @@ use std::time::Duration;
 use ambassador_proxy::parse_pools;
 use cache_protocol::Protocol;
 use cache_protocol::commands::{self, Route};
+use routing::TableIndex;
 
 use crate::support::{Client, End, Nutcracker, Outcome, Proxy, Server, entry, free_port, request};
 use sessions::Session;
@@ -195,7 +196,7 @@ impl Stage {
         for number in 0..200 {
             let key = format!("key-{}", number * 7919);
             let server = placement.locate(key.as_bytes(), || 0).unwrap();
-            keys[server as usize].push(key);
+            keys[server.position()].push(key);
         }
         let frozen = [Server::redis(&[]), Server::memcached(&[])];
         for server in &frozen {

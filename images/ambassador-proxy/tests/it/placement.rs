@@ -100,13 +100,12 @@ fn keys_of_an_ejected_server_go_where_nutcracker_sends_them() {
         let all = pool.placement();
         let dead = pool
             .servers
-            .iter()
             .position(|server| server.label == "dead")
             .unwrap();
         // One failed request ejects the dead server.
         let lost = keys
             .iter()
-            .find(|key| all.locate(key, || 0) == Some(dead as u32))
+            .find(|key| all.locate(key, || 0) == Some(dead))
             .unwrap();
         let mut client = BufReader::new(connect(&pool.listen).unwrap());
         client
@@ -116,7 +115,7 @@ fn keys_of_an_ejected_server_go_where_nutcracker_sends_them() {
         let mut reply = String::new();
         client.read_line(&mut reply).unwrap();
         assert!(reply.starts_with("-ERR"), "{reply}");
-        let live: Vec<bool> = (0..pool.servers.len()).map(|index| index != dead).collect();
+        let live: Vec<bool> = pool.servers.indices().map(|index| index != dead).collect();
         compare(&fleet, pool, &all.with_live(&live), &keys, &config);
     }
 }
@@ -132,7 +131,7 @@ fn compare(fleet: &Fleet, pool: &PoolConfig, ours: &Placement, keys: &[Vec<u8>],
         for key in batch {
             let theirs = &fleet.addresses[reply(pool.protocol, &mut client)];
             let index = ours.locate(key, || unreachable!("not random")).unwrap();
-            let server = &pool.servers[index as usize];
+            let server = &pool.servers[index];
             assert_eq!(
                 &server.address,
                 theirs,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use cache_protocol::Protocol;
 
+use crate::index::{PerServer, ServerIndex, TableIndex};
 use crate::placement::{self, Member, Placement, Rules};
 
 /// How to handle requests that nutcracker refuses.
@@ -90,7 +91,7 @@ pub struct SlotRange {
     /// The slots, from 0 to 16383.
     pub slots: RangeInclusive<u16>,
     /// Index in [`PoolConfig::servers`].
-    pub server: usize,
+    pub server: ServerIndex,
 }
 
 /// How the caller of the core encrypts connections to servers.
@@ -146,7 +147,7 @@ pub struct PoolConfig {
     /// How many failures in a row eject a server. 0 means the same as 1.
     pub server_failure_limit: u32,
     /// The servers in the order of nutcracker: shorter labels first, and those of equal length by their bytes.
-    pub servers: Vec<ServerConfig>,
+    pub servers: PerServer<ServerConfig>,
     /// How to handle requests that nutcracker refuses.
     pub compat: Compat,
     /// How to handle requests for the keys of an ejected server.
@@ -177,11 +178,11 @@ pub struct PoolConfig {
     pub sentinel: Option<String>,
     /// Shards whose primaries the Sentinels know, each with an [`Address::unknown_primary`]. The caller gives the core
     /// a configuration with these as `servers`, at the addresses that it has found.
-    pub sentinel_shards: Vec<ServerConfig>,
+    pub sentinel_shards: PerServer<ServerConfig>,
     /// Whether read-only commands go to replicas. The caller finds these, and appends them to `servers`.
     pub read_from_replicas: bool,
     /// For each replica at the end of `servers`: the index of its primary.
-    pub replica_of: Vec<usize>,
+    pub replica_of: Vec<ServerIndex>,
     /// Redis user that belongs to `sentinel_password_file`.
     pub sentinel_user: Option<String>,
     /// File with the password of the Sentinels.
@@ -294,7 +295,7 @@ impl Default for PoolConfig {
             auto_eject_hosts: false,
             server_retry_timeout: Duration::from_secs(30),
             server_failure_limit: 2,
-            servers: Vec::new(),
+            servers: PerServer::default(),
             compat: Compat::Friendly,
             eject_mode: EjectMode::Remap,
             resp3: true,
@@ -310,7 +311,7 @@ impl Default for PoolConfig {
             sentinel: None,
             read_from_replicas: false,
             replica_of: Vec::new(),
-            sentinel_shards: Vec::new(),
+            sentinel_shards: PerServer::default(),
             sentinel_user: None,
             sentinel_password_file: None,
             tls: None,
@@ -347,12 +348,23 @@ impl PoolConfig {
     /// The servers that own keys, which are all but the replicas.
     #[inline]
     pub fn primaries(&self) -> &[ServerConfig] {
-        &self.servers[..self.servers.len() - self.replica_of.len()]
+        &self.servers.as_slice()[..self.servers.len() - self.replica_of.len()]
+    }
+
+    /// The index of the first primary for which `predicate` is true.
+    pub fn find_primary(
+        &self,
+        predicate: impl FnMut(&ServerConfig) -> bool,
+    ) -> Option<ServerIndex> {
+        self.primaries()
+            .iter()
+            .position(predicate)
+            .map(ServerIndex::new)
     }
 
     /// Whether the server with this index is a replica.
-    pub fn is_replica(&self, server: usize) -> bool {
-        server >= self.primaries().len()
+    pub fn is_replica(&self, server: ServerIndex) -> bool {
+        server.position() >= self.primaries().len()
     }
 
     /// The labels and weights of the primaries, which decide where keys are.
@@ -383,8 +395,8 @@ impl PoolConfig {
     /// label or address counts as another one.
     pub fn moved_share(&self, new: &PoolConfig) -> f64 {
         placement::moved_share_by(&self.placement(), &new.placement(), |before, after| {
-            let old_server = &self.servers[before as usize];
-            let new_server = &new.servers[after as usize];
+            let old_server = &self.servers[before];
+            let new_server = &new.servers[after];
             old_server.label == new_server.label && old_server.address == new_server.address
         })
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::ejection::PoolHealth;
+use crate::index::PerServer;
 
 /// A number that one thread writes and any thread reads.
 #[derive(Debug, Default)]
@@ -155,7 +156,7 @@ pub struct PoolCounters {
     /// The counters for the pool as a whole.
     pub pool: Arc<PoolStats>,
     /// The counters for each server, in the order of the configuration.
-    pub servers: Vec<Arc<ServerStats>>,
+    pub servers: PerServer<Arc<ServerStats>>,
 }
 
 // === impl PoolCounters ===
@@ -173,12 +174,9 @@ impl PoolCounters {
                 servers: health.servers.iter().map(|_| Arc::default()).collect(),
             };
         };
-        let mut servers = Vec::with_capacity(health.servers.len());
+        let mut servers = PerServer::with_capacity(health.servers.len());
         for server in &health.servers {
-            let old_index = old_health
-                .servers
-                .iter()
-                .position(|old| Arc::ptr_eq(old, server));
+            let old_index = old_health.servers.position(|old| Arc::ptr_eq(old, server));
             servers.push(match old_index {
                 Some(index) => Arc::clone(&old_counters.servers[index]),
                 None => Arc::default(),

@@ -14,6 +14,8 @@ use std::collections::VecDeque;
 
 use parking_lot::Mutex;
 
+use crate::index::{ServerIndex, TableIndex};
+
 const POSITION_BITS: u32 = 40;
 const POSITION_MASK: u64 = (1 << POSITION_BITS) - 1;
 /// Stands in place of the checksum if the cursor is stored.
@@ -25,7 +27,7 @@ const STORED_MAX: usize = 16 * 1024;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cursor {
     /// Index of the server in its pool.
-    pub server: u64,
+    pub server: ServerIndex,
     /// The cursor for that server.
     pub server_cursor: u64,
     /// The result of [`checksum`], or 0 for a cursor that the proxy has not made.
@@ -41,13 +43,13 @@ pub struct Cursors {
 impl Cursors {
     /// The number that a client gets, in a pool of `servers` servers.
     pub fn encode(&self, cursor: Cursor, servers: u64) -> u64 {
-        let position =
-            u128::from(cursor.server_cursor) * u128::from(servers) + u128::from(cursor.server);
+        let server = cursor.server.position() as u64;
+        let position = u128::from(cursor.server_cursor) * u128::from(servers) + u128::from(server);
         if position <= u128::from(POSITION_MASK) {
             return cursor.checksum << POSITION_BITS | position as u64;
         }
 
-        let fields = [cursor.server_cursor, cursor.server, cursor.checksum];
+        let fields = [cursor.server_cursor, server, cursor.checksum];
         let hash = fingerprint(fields.map(u64::to_le_bytes).as_flattened());
         let number = STORED << POSITION_BITS | hash >> (u64::BITS - POSITION_BITS);
         let mut stored = self.stored.lock();
@@ -64,13 +66,13 @@ impl Cursors {
             STORED => {
                 let stored = self.stored.lock();
                 let (_, cursor) = stored.iter().find(|(known, _)| *known == number)?;
-                return Some(*cursor).filter(|cursor| cursor.server < servers);
+                return Some(*cursor).filter(|cursor| (cursor.server.position() as u64) < servers);
             }
             checksum @ ..STORED => (checksum, number & POSITION_MASK),
             _ => (0, number),
         };
         Some(Cursor {
-            server: position % servers,
+            server: ServerIndex::new((position % servers) as usize),
             server_cursor: position / servers,
             checksum,
         })
@@ -99,7 +101,7 @@ mod tests {
         for servers in [1, 3, 1000] {
             for shift in 0..u64::BITS {
                 let cursor = Cursor {
-                    server: servers - 1,
+                    server: ServerIndex::new(servers as usize - 1),
                     server_cursor: u64::MAX >> shift,
                     checksum: checksum(STORED - 2),
                 };

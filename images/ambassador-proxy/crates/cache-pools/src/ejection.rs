@@ -15,6 +15,7 @@ use timestamps::MonotonicMs;
 use crate::config::{Address, Compat, PoolConfig, ServerConfig};
 use crate::cursors::Cursors;
 use crate::databases::DatabaseUse;
+use crate::index::{PerServer, ServerIndex};
 use crate::rejections::Rejections;
 
 /// The version of a Redis or memcached server, such as 7.2.4.
@@ -74,7 +75,7 @@ pub struct Server {
 #[derive(Debug)]
 pub struct PoolHealth {
     /// In the order of the pool's configuration.
-    pub servers: Vec<Arc<Server>>,
+    pub servers: PerServer<Arc<Server>>,
     /// Grows when a server is ejected or restored, so that workers notice that keys have moved.
     epoch: AtomicU64,
     /// When the next server is restored without a health check, in ms of the clock of the process. 0 if none is to
@@ -244,10 +245,10 @@ impl PoolHealth {
     pub fn new(
         pool: &PoolConfig,
         previous: Option<&PoolHealth>,
-        hooks: impl Fn(usize) -> Arc<dyn ServerHooks>,
+        hooks: impl Fn(ServerIndex) -> Arc<dyn ServerHooks>,
     ) -> PoolHealth {
-        let mut servers = Vec::with_capacity(pool.servers.len());
-        for (index, server) in pool.servers.iter().enumerate() {
+        let mut servers = PerServer::with_capacity(pool.servers.len());
+        for (index, server) in pool.servers.iter_enumerated() {
             let old_server = previous.and_then(|old| Some(&old.servers[old.position(server)?]));
             servers.push(match old_server {
                 Some(old) => Arc::clone(old),
@@ -286,9 +287,8 @@ impl PoolHealth {
     }
 
     /// The index of the server that has the same name and address as `server`.
-    pub fn position(&self, server: &ServerConfig) -> Option<usize> {
+    pub fn position(&self, server: &ServerConfig) -> Option<ServerIndex> {
         self.servers
-            .iter()
             .position(|own| own.label == server.label && own.address == server.address)
     }
 
@@ -313,13 +313,13 @@ impl PoolHealth {
     }
 
     /// For each server whether it gets requests, in the order of the configuration.
-    pub fn live(&self) -> Vec<bool> {
+    pub fn live(&self) -> PerServer<bool> {
         self.servers.iter().map(|server| server.is_live()).collect()
     }
 
     /// Counts a failure of server `index`, and ejects the server if that is one too many. Returns whether the server
     /// was ejected.
-    pub fn count_failure(&self, index: usize, now: MonotonicMs) -> bool {
+    pub fn count_failure(&self, index: ServerIndex, now: MonotonicMs) -> bool {
         let server = &self.servers[index];
         if !server.is_live() {
             return false;
@@ -358,7 +358,7 @@ impl PoolHealth {
     }
 
     /// Ends the ejection of server `index`, which gets requests again.
-    pub fn restore(&self, index: usize) {
+    pub fn restore(&self, index: ServerIndex) {
         let server = &self.servers[index];
         server.failures.store(0, SeqCst);
         // The server may have been replaced by one of another version.
@@ -369,7 +369,7 @@ impl PoolHealth {
     }
 
     /// Ejects server `index` for another `server_retry_timeout`, because it has not passed a health check.
-    pub fn health_check_failed(&self, index: usize, now: MonotonicMs) {
+    pub fn health_check_failed(&self, index: ServerIndex, now: MonotonicMs) {
         let until_ms = self.retry_at_ms(now);
         self.servers[index].ejected_until_ms.store(until_ms, SeqCst);
     }
@@ -387,7 +387,7 @@ impl PoolHealth {
     #[cold]
     fn restore_all_due(&self, now: MonotonicMs) {
         let mut next_ms = 0;
-        for (index, server) in self.servers.iter().enumerate() {
+        for (index, server) in self.servers.iter_enumerated() {
             match server.ejected_until() {
                 Some(until) if until < now => self.restore(index),
                 Some(until) => next_ms = earlier(next_ms, until.ticks()),

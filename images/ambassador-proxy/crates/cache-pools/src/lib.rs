@@ -2,6 +2,7 @@
 //!
 //! | module | job |
 //! | --- | --- |
+//! | [`index`] | the types that identify pools and servers |
 //! | [`config`] | the settings of a pool |
 //! | [`placement`] | finds the server that has a key |
 //! | [`slots`] | does the same for a Redis Cluster |
@@ -16,6 +17,7 @@ pub mod counters;
 pub mod cursors;
 pub mod databases;
 pub mod ejection;
+pub mod index;
 pub mod placement;
 pub mod rejections;
 pub mod slots;

@@ -16,6 +16,8 @@ pub(crate) use hash::CRC16_TABLE;
 pub use hash::{Hash, KeyBytes, crc16};
 pub use ring::{Distribution, Ring, Slot};
 
+use crate::index::{PerServer, ServerIndex, TableIndex};
+
 /// Number of keys that [`moved_share`] compares. The standard error of its result is at most 0.5 %.
 pub(crate) const MOVED_SHARE_SAMPLES: u32 = 10_000;
 
@@ -49,7 +51,7 @@ pub struct Rules {
 #[derive(Clone, Debug)]
 pub struct Placement {
     rules: Rules,
-    members: Vec<Member>,
+    members: PerServer<Member>,
     ring: Ring,
 }
 
@@ -98,7 +100,7 @@ impl Placement {
     /// A placement in which all `members` are live. They must be in the order of nutcracker.
     pub fn new(rules: Rules, members: Vec<Member>) -> Self {
         let live = vec![true; members.len()];
-        Self::with_members(rules, members, &live)
+        Self::with_members(rules, members.into(), &live)
     }
 
     /// A placement for the same pool, in which only those members get keys for which `live` is `true`. Members without
@@ -107,7 +109,7 @@ impl Placement {
         Self::with_members(self.rules, self.members.clone(), live)
     }
 
-    fn with_members(rules: Rules, members: Vec<Member>, live: &[bool]) -> Self {
+    fn with_members(rules: Rules, members: PerServer<Member>, live: &[bool]) -> Self {
         let ring = Ring::build(rules.distribution, &members, live);
         Placement {
             rules,
@@ -120,12 +122,13 @@ impl Placement {
     ///
     /// `random` is only called for [`Distribution::Random`], and only if more than one member is live.
     #[inline]
-    pub fn locate(&self, key: &[u8], random: impl FnOnce() -> u32) -> Option<u32> {
+    pub fn locate(&self, key: &[u8], random: impl FnOnce() -> u32) -> Option<ServerIndex> {
+        let index = |owner: u32| ServerIndex::new(owner as usize);
         if self.ring.ignores_hash() {
             // At most one server is live, or the distribution is `random`. No hash is needed.
-            return self.ring.lookup(0, random);
+            return self.ring.lookup(0, random).map(index);
         }
-        self.ring.lookup(self.rules.hash(key), random)
+        self.ring.lookup(self.rules.hash(key), random).map(index)
     }
 
     /// How the server of a key is found.
@@ -134,7 +137,7 @@ impl Placement {
     }
 
     /// All members, including those that are not live, in the order of nutcracker.
-    pub fn members(&self) -> &[Member] {
+    pub fn members(&self) -> &PerServer<Member> {
         &self.members
     }
 
@@ -150,7 +153,7 @@ impl Placement {
 /// The result is estimated with `MOVED_SHARE_SAMPLES` keys. They are always the same, and have no hash tag.
 pub fn moved_share(old: &Placement, new: &Placement) -> f64 {
     moved_share_by(old, new, |before, after| {
-        old.members[before as usize].label == new.members[after as usize].label
+        old.members[before].label == new.members[after].label
     })
 }
 
@@ -159,7 +162,7 @@ pub fn moved_share(old: &Placement, new: &Placement) -> f64 {
 pub(crate) fn moved_share_by(
     old: &Placement,
     new: &Placement,
-    same: impl Fn(u32, u32) -> bool,
+    same: impl Fn(ServerIndex, ServerIndex) -> bool,
 ) -> f64 {
     let mut moved = 0_u32;
     for sample in 0..MOVED_SHARE_SAMPLES {

@@ -1,6 +1,7 @@
 //! Finds the slot of a key in a Redis Cluster, and the server that has this slot.
 
 use crate::config::SlotRange;
+use crate::index::{ServerIndex, TableIndex};
 use crate::placement::CRC16_TABLE;
 
 /// Number of slots in every cluster.
@@ -61,7 +62,7 @@ impl SlotTable {
         for range in ranges {
             let slots = usize::from(*range.slots.start())..=usize::from(*range.slots.end());
             if let Some(entries) = servers.get_mut(slots) {
-                entries.fill(range.server as u16);
+                entries.fill(range.server.position() as u16);
             }
         }
         SlotTable { servers }
@@ -69,8 +70,8 @@ impl SlotTable {
 
     /// Index of the server that has a slot.
     #[inline]
-    pub fn server(&self, slot: u16) -> usize {
-        usize::from(self.servers[usize::from(slot) % SLOTS])
+    pub fn server(&self, slot: u16) -> ServerIndex {
+        ServerIndex::new(usize::from(self.servers[usize::from(slot) % SLOTS]))
     }
 }
 

@@ -23,7 +23,7 @@ use crate::state::redirects::{BusySlots, Redirects};
 use crate::state::replica_reads::ReplicaReads;
 use crate::state::request::ClientId;
 use crate::state::scanner::{Scanner, StreamedRequest};
-use crate::table::UpstreamIndex;
+use crate::table::{PoolIndex, UpstreamIndex};
 
 /// Capacity that each buffer may keep if the worker has too many clients for [`crate::limits::SPARE_BYTES_MAX`], in
 /// bytes.
@@ -33,7 +33,7 @@ const CROWDED_KEEP_BYTES: usize = 256;
 pub(crate) struct Client {
     pub(crate) id: ClientId,
     /// Index of the client's pool in `Upstreams::pools`.
-    pub(crate) pool: usize,
+    pub(crate) pool: PoolIndex,
     pub(crate) protocol: Protocol,
     pub(crate) replies: ReplyQueue,
     pub(crate) flow: FlowControl,
@@ -64,7 +64,12 @@ pub(crate) struct Client {
 // === impl Client ===
 
 impl Client {
-    pub(crate) fn new(id: ClientId, pool: usize, protocol: Protocol, now: MonotonicUs) -> Client {
+    pub(crate) fn new(
+        id: ClientId,
+        pool: PoolIndex,
+        protocol: Protocol,
+        now: MonotonicUs,
+    ) -> Client {
         Client {
             id,
             pool,

@@ -117,7 +117,7 @@ impl Core {
 
     /// Opens the connections of all pools with `preconnect: true`.
     pub fn preconnect(&mut self) {
-        for index in 0..self.upstreams.pools.len() {
+        for index in self.upstreams.pools.indices() {
             let pool = self.upstreams.pools[index].as_ref();
             if pool.is_some_and(|pool| pool.plan.conf.preconnect && !pool.plan.conf.passthrough) {
                 self.upstreams.preconnect(index);

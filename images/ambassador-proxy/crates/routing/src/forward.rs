@@ -12,6 +12,7 @@ use crate::failure::Failure;
 use crate::state::fragments::{Merge, MergedReply};
 use crate::state::request::{ExpectedReply, Sender, WHOLE};
 use crate::state::split::{QueuedFragment, SplitPlan, Target};
+use crate::table::ServerIndex;
 
 /// Notes that the pool of a client has rejected a request that `remedy` would allow.
 #[cold]
@@ -44,7 +45,7 @@ pub(crate) fn sender(client: &Client, request_bytes: usize) -> Sender {
 pub(crate) fn forward_to(
     client: &mut Client,
     upstreams: &mut Upstreams,
-    server: Result<usize, Failure>,
+    server: Result<ServerIndex, Failure>,
     frame: &[u8],
     kind: ReplyKind,
 ) {
@@ -131,7 +132,7 @@ pub(crate) fn fail_with(
 pub(crate) fn send_to_all(
     client: &mut Client,
     upstreams: &mut Upstreams,
-    servers: &[usize],
+    servers: &[ServerIndex],
     frame: &[u8],
     noreply: bool,
 ) {
@@ -150,7 +151,7 @@ pub(crate) fn send_to_all(
 pub(crate) fn send_merged(
     client: &mut Client,
     upstreams: &mut Upstreams,
-    servers: &[usize],
+    servers: &[ServerIndex],
     frame: &[u8],
     seq: Option<u64>,
 ) {

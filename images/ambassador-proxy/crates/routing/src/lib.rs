@@ -54,4 +54,4 @@ pub use failure::Failure;
 pub use memory::budget::Budget;
 pub use pool::PoolPlan;
 pub use state::request::ClientId;
-pub use table::{ClientIndex, TableIndex, UpstreamIndex};
+pub use table::{ClientIndex, PerServer, PoolIndex, ServerIndex, TableIndex, UpstreamIndex};

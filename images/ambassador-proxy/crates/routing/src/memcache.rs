@@ -20,6 +20,7 @@ use crate::state::fragments::{Merge, MergedReply};
 use crate::state::request::ExpectedReply;
 use crate::state::scanner::Scanner;
 use crate::state::split::Target;
+use crate::table::{PoolIndex, ServerIndex};
 
 /// The command `mn`, which is sent after each quiet meta command. A server may not reply to a quiet command, but it
 /// always replies to `mn`, so the proxy knows when the reply is complete.
@@ -75,7 +76,7 @@ fn handle_line(
         Verb::Version => forward(client, upstreams, PLACEHOLDER, request, kind, false),
         Verb::MetaNop => client.replies.reply_locally(b"MN\r\n"),
         Verb::FlushAll if upstreams.pool(client.pool).plan.conf.flush_all => {
-            let servers: Vec<usize> = (0..upstreams.pool(client.pool).server_count()).collect();
+            let servers: Vec<ServerIndex> = upstreams.pool(client.pool).primaries().collect();
             send_to_all(client, upstreams, &servers, request, line.noreply);
         }
         Verb::FlushAll => {
@@ -217,7 +218,7 @@ fn split(
 }
 
 /// The statistics of a pool, as a reply to memcached's command `stats`.
-fn stats(upstreams: &mut Upstreams, pool: usize) -> String {
+fn stats(upstreams: &mut Upstreams, pool: PoolIndex) -> String {
     let pool = upstreams.pool(pool);
     let mut out = format!(
         "STAT pid {}\r\nSTAT version {}\r\nSTAT pool {}\r\nSTAT curr_connections {}\r\n",

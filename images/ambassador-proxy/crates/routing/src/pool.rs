@@ -18,7 +18,7 @@ use crate::failure::{Failure, is_cluster_down};
 use crate::latency::Sampler;
 use crate::placement::{Distribution, Placement};
 use crate::slots::{SlotTable, slot_of};
-use crate::table::{ClientIndex, TableIndex, UpstreamIndex};
+use crate::table::{ClientIndex, PerServer, ServerIndex, TableIndex, UpstreamIndex};
 use crate::time::{Timeout, millisecond_of};
 
 /// Pauses after failed attempts to connect to a server.
@@ -89,9 +89,9 @@ pub(crate) struct Pool {
     /// Clients of this worker.
     pub(crate) clients: u32,
     /// The connections to each server, in the order of the configuration.
-    pub(crate) connections: Vec<ServerConnections>,
+    pub(crate) connections: PerServer<ServerConnections>,
     /// For each primary, the indices of its replicas.
-    replicas: Vec<Vec<usize>>,
+    replicas: PerServer<Vec<ServerIndex>>,
     /// Whether any primary has a replica.
     pub(crate) has_replicas: bool,
     /// A reload has removed the pool from the configuration. It disappears with its last client and
@@ -119,7 +119,7 @@ pub(crate) struct Pool {
 pub(crate) struct Owners {
     placement: Arc<Placement>,
     /// The server of each fragment of the request.
-    servers: Vec<usize>,
+    servers: Vec<ServerIndex>,
 }
 
 // === impl Owners ===
@@ -127,7 +127,7 @@ pub(crate) struct Owners {
 impl Owners {
     /// Whether the server of a fragment owns `key`.
     pub(crate) fn owns(&self, fragment: usize, key: &[u8]) -> bool {
-        self.placement.locate(key, || 0) == Some(self.servers[fragment] as u32)
+        self.placement.locate(key, || 0) == Some(self.servers[fragment])
     }
 }
 
@@ -136,9 +136,9 @@ impl Owners {
 impl Pool {
     pub(crate) fn new(plan: PoolPlan, seed: u64) -> Pool {
         let conf = &plan.conf;
-        let mut replicas = vec![Vec::new(); conf.primaries().len()];
+        let mut replicas = PerServer::from(vec![Vec::new(); conf.primaries().len()]);
         for (replica, &primary) in (replicas.len()..).zip(&conf.replica_of) {
-            replicas[primary].push(replica);
+            replicas[primary].push(ServerIndex::new(replica));
         }
         Pool {
             replicas,
@@ -168,12 +168,22 @@ impl Pool {
         self.replicas.len()
     }
 
+    /// The servers in the configuration, with ejected ones and without replicas.
+    pub(crate) fn primaries(&self) -> impl Iterator<Item = ServerIndex> + use<> {
+        self.replicas.indices()
+    }
+
     /// The server from which a client reads the keys of `primary`. A client keeps its replica while that works, so that
     /// it does not see a value go back.
-    pub(crate) fn reader(&self, primary: usize, client: u32, now: MonotonicUs) -> usize {
+    pub(crate) fn reader(
+        &self,
+        primary: ServerIndex,
+        client: u32,
+        now: MonotonicUs,
+    ) -> ServerIndex {
         let replicas = &self.replicas[primary];
         let (before, from_own) = replicas.split_at(client as usize % replicas.len().max(1));
-        let works = |&replica: &usize| {
+        let works = |&replica: &ServerIndex| {
             !self.plan.health.servers[replica].is_bypassed()
                 && self.may_connect(replica, now).is_ok()
         };
@@ -203,8 +213,10 @@ impl Pool {
     }
 
     /// The node of a cluster that has a slot.
-    pub(crate) fn server_of_slot(&self, slot: u16) -> usize {
-        self.slots.as_ref().map_or(0, |slots| slots.server(slot))
+    pub(crate) fn server_of_slot(&self, slot: u16) -> ServerIndex {
+        self.slots
+            .as_ref()
+            .map_or(ServerIndex::FIRST, |slots| slots.server(slot))
     }
 
     /// Whether all keys that begin with `prefix` are in one place, because it has a complete hash tag.
@@ -254,11 +266,9 @@ impl Pool {
     ///
     /// # Errors
     /// All servers are ejected.
-    pub(crate) fn live_servers(&self) -> Result<Vec<usize>, Failure> {
+    pub(crate) fn live_servers(&self) -> Result<Vec<ServerIndex>, Failure> {
         let live = self.plan.health.live();
-        let servers: Vec<usize> = (0..self.server_count())
-            .filter(|&server| live[server])
-            .collect();
+        let servers: Vec<ServerIndex> = self.primaries().filter(|&server| live[server]).collect();
         if servers.is_empty() {
             return Err(Failure::Refused);
         }
@@ -266,7 +276,7 @@ impl Pool {
     }
 
     /// The current key ownership of these servers. `None` if each server owns all keys that it stores.
-    pub(crate) fn owners(&mut self, servers: Vec<usize>) -> Option<Owners> {
+    pub(crate) fn owners(&mut self, servers: Vec<ServerIndex>) -> Option<Owners> {
         if self.ignores_keys() || self.is_cluster() {
             return None;
         }
@@ -293,7 +303,7 @@ impl Pool {
     /// Finds the server that has `key`. Ejected servers have no keys, unless the pool has
     /// `eject_mode: fail_fast`.
     #[inline]
-    pub(crate) fn locate(&mut self, key: &[u8], now: MonotonicUs) -> Result<usize, Failure> {
+    pub(crate) fn locate(&mut self, key: &[u8], now: MonotonicUs) -> Result<ServerIndex, Failure> {
         if let Some(slots) = &self.slots {
             return Ok(slots.server(slot_of(key)));
         }
@@ -305,7 +315,7 @@ impl Pool {
 
         let random = &mut self.random;
         let server = self.placement.locate(key, || next_random(random));
-        let server = server.ok_or(Failure::Refused)? as usize;
+        let server = server.ok_or(Failure::Refused)?;
         if self.fail_fast && !self.plan.health.servers[server].is_live() {
             return Err(Failure::HostDown);
         }
@@ -313,7 +323,11 @@ impl Pool {
     }
 
     /// Checks that a memcached server is recent enough for a meta command. A server of unknown version passes.
-    pub(crate) fn check_meta(&self, server: usize, version_min: Version) -> Result<(), Failure> {
+    pub(crate) fn check_meta(
+        &self,
+        server: ServerIndex,
+        version_min: Version,
+    ) -> Result<(), Failure> {
         match self.plan.health.servers[server].version() {
             Some(version) if version < version_min => Err(Failure::TooOld),
             _ => Ok(()),
@@ -327,7 +341,7 @@ impl Pool {
         if !self.fail_fast {
             self.placement = Arc::new(
                 self.placement
-                    .with_live(&self.plan.health.live()[..self.server_count()]),
+                    .with_live(&self.plan.health.live().as_slice()[..self.server_count()]),
             );
         }
     }
@@ -338,7 +352,7 @@ impl Pool {
     #[inline]
     pub(crate) fn connection(
         &self,
-        server: usize,
+        server: ServerIndex,
         resp: RespVersion,
         client: ClientIndex,
     ) -> Option<UpstreamIndex> {
@@ -349,7 +363,7 @@ impl Pool {
     /// Sets the connection to a server that a client uses, together with some of the other clients.
     pub(crate) fn set_connection(
         &mut self,
-        server: usize,
+        server: ServerIndex,
         resp: RespVersion,
         client: ClientIndex,
         upstream: UpstreamIndex,
@@ -361,7 +375,7 @@ impl Pool {
     }
 
     /// Removes a connection that is closed, or that will be.
-    pub(crate) fn forget_connection(&mut self, server: usize, upstream: UpstreamIndex) {
+    pub(crate) fn forget_connection(&mut self, server: ServerIndex, upstream: UpstreamIndex) {
         let connections = &mut self.connections[server];
         for slot in connections.shared.iter_mut().flatten() {
             if *slot == Some(upstream) {
@@ -375,17 +389,17 @@ impl Pool {
     }
 
     /// Removes all connections to a server from the pool, and returns them.
-    pub(crate) fn take_connections(&mut self, server: usize) -> ServerConnections {
+    pub(crate) fn take_connections(&mut self, server: ServerIndex) -> ServerConnections {
         std::mem::take(&mut self.connections[server])
     }
 
     /// Takes an idle connection for a large request, if there is one.
-    pub(crate) fn take_spare(&mut self, server: usize) -> Option<UpstreamIndex> {
+    pub(crate) fn take_spare(&mut self, server: ServerIndex) -> Option<UpstreamIndex> {
         self.connections[server].spare.pop()
     }
 
     /// Keeps an idle connection for the next large request. Returns `false` if there are enough.
-    pub(crate) fn keep_spare(&mut self, server: usize, upstream: UpstreamIndex) -> bool {
+    pub(crate) fn keep_spare(&mut self, server: ServerIndex, upstream: UpstreamIndex) -> bool {
         let spare = &mut self.connections[server].spare;
         if spare.len() >= SPARE_MAX {
             return false;
@@ -395,14 +409,18 @@ impl Pool {
     }
 
     /// Takes an idle connection for a client that needs a dedicated one, if there is one.
-    pub(crate) fn take_idle(&mut self, server: usize, resp: RespVersion) -> Option<UpstreamIndex> {
+    pub(crate) fn take_idle(
+        &mut self,
+        server: ServerIndex,
+        resp: RespVersion,
+    ) -> Option<UpstreamIndex> {
         self.connections[server].idle[resp as usize].pop()
     }
 
     /// Keeps an idle connection for the next client that needs a dedicated one. Returns `false` if there are enough.
     pub(crate) fn keep_idle(
         &mut self,
-        server: usize,
+        server: ServerIndex,
         resp: RespVersion,
         upstream: UpstreamIndex,
     ) -> bool {
@@ -418,7 +436,7 @@ impl Pool {
     ///
     /// # Errors
     /// Why the last attempt failed, if the pause after it is not over.
-    pub(crate) fn may_connect(&self, server: usize, now: MonotonicUs) -> Result<(), Failure> {
+    pub(crate) fn may_connect(&self, server: ServerIndex, now: MonotonicUs) -> Result<(), Failure> {
         let connections = &self.connections[server];
         match connections.last_failure {
             Some(failure) if now < connections.retry_at => Err(failure),
@@ -427,7 +445,7 @@ impl Pool {
     }
 
     /// Counts a failure of a server. Too many failures in a row eject the server.
-    pub(crate) fn count_failure(&self, server: usize, now: MonotonicUs) {
+    pub(crate) fn count_failure(&self, server: ServerIndex, now: MonotonicUs) {
         let health = &self.plan.health;
         if health.count_failure(server, millisecond_of(now)) {
             let server = &health.servers[server].label;
@@ -436,7 +454,7 @@ impl Pool {
     }
 
     /// Notes that a server has accepted a connection, so the next attempt needs no pause.
-    pub(crate) fn connected(&mut self, server: usize) {
+    pub(crate) fn connected(&mut self, server: ServerIndex) {
         let connections = &mut self.connections[server];
         connections.failed_attempts = 0;
         connections.last_failure = None;
@@ -446,7 +464,12 @@ impl Pool {
     ///
     /// The pause doubles with each failure. A random part keeps many proxies from connecting at the
     /// same moment. Strict pools make no pause, as nutcracker.
-    pub(crate) fn connect_failed(&mut self, server: usize, failure: Failure, now: MonotonicUs) {
+    pub(crate) fn connect_failed(
+        &mut self,
+        server: ServerIndex,
+        failure: Failure,
+        now: MonotonicUs,
+    ) {
         // Clients that are disconnected decide when to try again. They expect that once one connection works, all do.
         let disconnects = self.disconnects_after(failure) && !self.plan.conf.is_replica(server);
         if self.strict || self.plan.conf.passthrough || disconnects {

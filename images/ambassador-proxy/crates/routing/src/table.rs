@@ -4,16 +4,8 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ops::{Index, IndexMut};
 
+pub use cache_pools::index::{PerServer, PoolIndex, ServerIndex, TableIndex};
 use slab::Slab;
-
-/// A place in a table. A later entry can get the place of one that was removed.
-pub trait TableIndex: Copy {
-    /// The index for a number that [`TableIndex::position`] has returned.
-    fn new(position: usize) -> Self;
-
-    /// The number of the place, from 0.
-    fn position(self) -> usize;
-}
 
 macro_rules! table_index {
     ($(#[$attribute:meta])* $name:ident) => {

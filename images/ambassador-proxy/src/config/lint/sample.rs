@@ -1,5 +1,6 @@
 //! Measures how evenly the keys of a pool are spread over its servers, with sample keys.
 
+use routing::PerServer;
 use routing::config::PoolConfig;
 use routing::placement::Placement;
 
@@ -34,14 +35,14 @@ fn load(
     form: &'static str,
     key: impl Fn(u32) -> String,
 ) -> Load {
-    let mut counts = vec![0_u32; pool.servers.len()];
+    let mut counts = PerServer::from(vec![0_u32; pool.servers.len()]);
     let mut same_as_previous = 0_u32;
     let mut previous_owner = None;
     for id in 0..SAMPLE_KEYS {
         // The random number is only for `distribution: random`, which is not measured.
         let owner = placement.locate(key(id).as_bytes(), || 0);
         if let Some(owner) = owner {
-            counts[owner as usize] += 1;
+            counts[owner] += 1;
         }
         same_as_previous += u32::from(owner == previous_owner);
         previous_owner = owner;

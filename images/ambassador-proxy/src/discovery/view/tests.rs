@@ -67,8 +67,8 @@ fn primaries_without_slots_are_written_as_those_with_slots() {
         let primaries: Vec<String> = primaries.iter().map(ToString::to_string).collect();
         assert_eq!(primaries.len(), 3);
         assert_eq!(slots[0].slots, 0..=8191);
-        assert_eq!(primaries[slots[0].server], expected[0]);
-        assert_eq!(primaries[slots[1].server], expected[1]);
+        assert_eq!(primaries[slots[0].server.position()], expected[0]);
+        assert_eq!(primaries[slots[1].server.position()], expected[1]);
         assert!(primaries.contains(&expected[2].to_owned()), "{primaries:?}");
     }
 }

@@ -115,7 +115,7 @@ pub(crate) fn keys_of(config: &str, pool: &str, label: &str) -> Vec<String> {
         .map(|number| format!("key-{}", number * 7919))
         .filter(|key| {
             let server = placement.locate(key.as_bytes(), || 0).unwrap();
-            pool.servers[server as usize].label == label
+            pool.servers[server].label == label
         })
         .collect()
 }

@@ -70,11 +70,7 @@ fn placements_agree_with_the_golden_vectors() {
         };
         let placement = Placement::new(rules, pools[pool].clone());
         let found = placement.locate(key.as_bytes(), never).unwrap();
-        assert_eq!(
-            placement.members()[found as usize].label,
-            owner,
-            "{fields:?}"
-        );
+        assert_eq!(placement.members()[found].label, owner, "{fields:?}");
     }
 }
 
@@ -188,9 +184,9 @@ fn a_single_live_member_owns_everything_without_hashing() {
         ..Rules::default()
     };
     let one = Placement::new(rules, members(&[("a:1", 3)]));
-    assert_eq!(one.locate(b"any", never), Some(0));
+    assert_eq!(one.locate(b"any", never), Some(ServerIndex::FIRST));
     let left = Placement::new(rules, equal_servers(3)).with_live(&[false, true, false]);
-    assert_eq!(left.locate(b"any", never), Some(1));
+    assert_eq!(left.locate(b"any", never), Some(ServerIndex::new(1)));
     assert_eq!(left.ring().slot(1), Some(Slot::OnlyServer));
     let none = left.with_live(&[]);
     assert_eq!(
@@ -207,7 +203,7 @@ fn random_placement_ignores_weights() {
     };
     let placement = Placement::new(rules, members(&[("a:1", 100), ("b:1", 1), ("c:1", 1)]));
     let owners: Vec<_> = (0..6).map(|roll| placement.locate(b"k", || roll)).collect();
-    assert_eq!(owners, [0, 1, 2, 0, 1, 2].map(Some));
+    assert_eq!(owners, [0, 1, 2, 0, 1, 2].map(ServerIndex::new).map(Some));
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::state::ownership::{Owner, Permit, PinnedConnection, Purpose};
 use crate::state::request::{ExpectedReply, Sender};
-use crate::table::UpstreamIndex;
+use crate::table::{ServerIndex, UpstreamIndex};
 
 /// How long a connection is kept for the next client that needs a dedicated one.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(5);
@@ -52,7 +52,7 @@ impl Upstreams {
     pub(crate) fn open_dedicated(
         &mut self,
         sender: Sender,
-        server: usize,
+        server: ServerIndex,
         purpose: Purpose,
     ) -> Result<UpstreamIndex, Failure> {
         self.check_memory_budget()?;
@@ -122,13 +122,12 @@ impl Upstreams {
     /// The present index of the server to which a connection leads. `None` if the server has left its pool.
     ///
     /// `Upstream::server_index` is also `None` after a change of the password, which a dedicated connection outlives.
-    pub(crate) fn server_of(&mut self, upstream: UpstreamIndex) -> Option<usize> {
+    pub(crate) fn server_of(&mut self, upstream: UpstreamIndex) -> Option<ServerIndex> {
         let up = &self.connections[upstream];
         let pool = self.pools[up.pool].as_ref()?;
         pool.plan
             .health
             .servers
-            .iter()
             .position(|server| Arc::ptr_eq(server, &up.server))
     }
 

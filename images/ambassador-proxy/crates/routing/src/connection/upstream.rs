@@ -31,6 +31,7 @@ use crate::state::continuity::RunId;
 use crate::state::ownership::{Owner, Purpose};
 use crate::state::replay_buffer::ReplayBuffer;
 use crate::state::request::ClientId;
+use crate::table::{PoolIndex, ServerIndex};
 use crate::time::Timeout;
 
 /// Longest time to connect to a server if the pool has no timeout.
@@ -50,10 +51,10 @@ pub(crate) enum ServerKind {
 #[derive(Debug)]
 pub(crate) struct Upstream {
     /// Index of the pool in `Upstreams::pools`.
-    pub(crate) pool: usize,
+    pub(crate) pool: PoolIndex,
     /// Index of the server in its pool. `None` after a reload has removed the server: the
     /// connection then finishes the requests that were sent, and closes.
-    pub(crate) server_index: Option<usize>,
+    pub(crate) server_index: Option<ServerIndex>,
     pub(crate) server: Arc<Server>,
     pub(crate) stats: Arc<ServerStats>,
     pub(crate) resp: RespVersion,
@@ -82,8 +83,8 @@ impl Upstream {
     /// socket. `pool_index` is the index of the pool in `Upstreams::pools`.
     pub(crate) fn new(
         pool: &Pool,
-        pool_index: usize,
-        server_index: usize,
+        pool_index: PoolIndex,
+        server_index: ServerIndex,
         resp: RespVersion,
         now: MonotonicUs,
     ) -> Upstream {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cache_pools::index::IndexVec;
 use cache_protocol::resp::RespVersion;
 use timestamps::{MonotonicUs, WallUs};
 
@@ -17,7 +18,7 @@ use crate::state::replay_buffer::ReplayBuffer;
 use crate::state::request::{ClientId, ExpectedReply, Sender};
 use crate::state::split::SplitPlan;
 use crate::state::transaction::push_transaction;
-use crate::table::{ClientIndex, Table, TableIndex, UpstreamIndex};
+use crate::table::{ClientIndex, PoolIndex, ServerIndex, Table, TableIndex, UpstreamIndex};
 use crate::time::WallClock;
 
 /// A connection that holds at most this many bytes gets requests even if other queues have used up their memory.
@@ -35,7 +36,7 @@ pub(crate) enum Progress {
 #[derive(Debug)]
 pub(crate) struct Upstreams {
     /// All pools. `None` is a free place, which a pool had that was removed.
-    pub(crate) pools: Vec<Option<Pool>>,
+    pub(crate) pools: IndexVec<PoolIndex, Option<Pool>>,
     pub(crate) connections: Table<UpstreamIndex, Upstream>,
     /// Connections that the worker has to open, write to or close. Each is listed once.
     pub(crate) to_flush: Vec<UpstreamIndex>,
@@ -61,14 +62,14 @@ pub(crate) struct Upstreams {
 
 impl Upstreams {
     #[inline]
-    pub(crate) fn pool(&mut self, index: usize) -> &mut Pool {
+    pub(crate) fn pool(&mut self, index: PoolIndex) -> &mut Pool {
         self.pools[index]
             .as_mut()
             .expect("a pool outlives its clients and connections")
     }
 
     /// The counters of this worker for a pool.
-    pub(crate) fn pool_stats(&mut self, index: usize) -> &PoolStats {
+    pub(crate) fn pool_stats(&mut self, index: PoolIndex) -> &PoolStats {
         &self.pool(index).plan.counters.pool
     }
 
@@ -114,7 +115,7 @@ impl Upstreams {
     pub(crate) fn check_room(
         &mut self,
         sender: Sender,
-        servers: impl Iterator<Item = usize>,
+        servers: impl Iterator<Item = ServerIndex>,
     ) -> Result<(), Failure> {
         self.check_memory_budget()?;
         for server in servers {
@@ -148,7 +149,7 @@ impl Upstreams {
     pub(crate) fn send(
         &mut self,
         sender: Sender,
-        server: usize,
+        server: ServerIndex,
         expected: Option<ExpectedReply>,
         write: impl FnOnce(&mut Vec<u8>),
     ) -> Result<UpstreamIndex, Failure> {
@@ -163,7 +164,7 @@ impl Upstreams {
     pub(crate) fn shared_connection(
         &mut self,
         sender: Sender,
-        server: usize,
+        server: ServerIndex,
     ) -> Result<UpstreamIndex, Failure> {
         let pool = self.pool(sender.pool);
         match pool.connection(server, sender.resp, sender.id.index) {
@@ -215,7 +216,7 @@ impl Upstreams {
     pub(crate) fn send_transaction(
         &mut self,
         sender: Sender,
-        server: usize,
+        server: ServerIndex,
         commands: &[u8],
         count: usize,
         expected: ExpectedReply,
@@ -237,7 +238,7 @@ impl Upstreams {
     /// [`Upstreams::finish_fragments`].
     pub(crate) fn split<'a>(
         &mut self,
-        pool: usize,
+        pool: PoolIndex,
         keys: impl Iterator<Item = &'a [u8]>,
     ) -> SplitPlan {
         let mut plan = std::mem::take(&mut self.spare_plan);
@@ -265,7 +266,7 @@ impl Upstreams {
     }
 
     /// Counts the fragments of a request when all keys were appended, and takes the plan back.
-    pub(crate) fn finish_fragments(&mut self, pool: usize, plan: SplitPlan) {
+    pub(crate) fn finish_fragments(&mut self, pool: PoolIndex, plan: SplitPlan) {
         for queued in plan.fragments.iter().filter_map(|target| target.queued) {
             let up = &self.connections[queued.upstream];
             let appended_bytes = up.out.len() - queued.out_bytes;
@@ -280,7 +281,11 @@ impl Upstreams {
     // === Opening and closing ===
 
     /// Adds a new connection to a server, for which the worker will open a socket.
-    pub(crate) fn open(&mut self, sender: Sender, server: usize) -> Result<UpstreamIndex, Failure> {
+    pub(crate) fn open(
+        &mut self,
+        sender: Sender,
+        server: ServerIndex,
+    ) -> Result<UpstreamIndex, Failure> {
         let now = self.now;
         let pool = self.pool(sender.pool);
         if let Err(failure) = pool.may_connect(server, now) {
@@ -298,7 +303,11 @@ impl Upstreams {
     }
 
     /// Opens a connection that the client of a request shares with other clients.
-    fn open_shared(&mut self, sender: Sender, server: usize) -> Result<UpstreamIndex, Failure> {
+    fn open_shared(
+        &mut self,
+        sender: Sender,
+        server: ServerIndex,
+    ) -> Result<UpstreamIndex, Failure> {
         let upstream = self.open(sender, server)?;
         let client = sender.id.index;
         self.pool(sender.pool)
@@ -322,7 +331,7 @@ impl Upstreams {
     pub(crate) fn open_for_streaming(
         &mut self,
         sender: Sender,
-        server: usize,
+        server: ServerIndex,
     ) -> Result<UpstreamIndex, Failure> {
         // Spare connections speak RESP2.
         let spare = if sender.resp == RespVersion::Three {
@@ -339,7 +348,7 @@ impl Upstreams {
     }
 
     /// Opens a connection to each server of a pool before the first request (`preconnect`).
-    pub(crate) fn preconnect(&mut self, pool: usize) {
+    pub(crate) fn preconnect(&mut self, pool: PoolIndex) {
         // The connections are those that the client with the index 0 will use.
         let sender = Sender {
             id: ClientId {
@@ -350,7 +359,7 @@ impl Upstreams {
             resp: RespVersion::Two,
             request_bytes: 0,
         };
-        for server in 0..self.pool(pool).server_count() {
+        for server in self.pool(pool).primaries() {
             // If this fails, the first request tries again.
             let _ = self.open_shared(sender, server);
         }

@@ -17,7 +17,7 @@ use crate::redis::local;
 use crate::refusal::TOO_MANY_CLIENTS;
 use crate::requests::{handle_remainder, handle_requests};
 use crate::state::request::ClientId;
-use crate::table::ClientIndex;
+use crate::table::{ClientIndex, PoolIndex};
 use crate::time::millisecond_of;
 
 impl Core {
@@ -25,7 +25,7 @@ impl Core {
     ///
     /// # Errors
     /// The pool has as many clients as it may have, or was removed. The bytes are for the client.
-    pub fn accept(&mut self, pool: usize) -> Result<ClientId, &'static [u8]> {
+    pub fn accept(&mut self, pool: PoolIndex) -> Result<ClientId, &'static [u8]> {
         let now = self.upstreams.now;
         let served = self.upstreams.pools[pool].as_mut().ok_or(&b""[..])?;
         let clients_max = served.plan.conf.client_connections;
@@ -266,7 +266,7 @@ impl Core {
     }
 
     /// Whether a pool has `tcpkeepalive: true`.
-    pub fn keeps_alive(&self, pool: usize) -> bool {
+    pub fn keeps_alive(&self, pool: PoolIndex) -> bool {
         self.upstreams.pools[pool]
             .as_ref()
             .is_some_and(|pool| pool.plan.conf.tcpkeepalive)

@@ -9,7 +9,7 @@ use crate::pool::Pool;
 use crate::redis::subscriptions;
 use crate::state::ownership::{Owner, Purpose};
 use crate::state::request::ClientId;
-use crate::table::UpstreamIndex;
+use crate::table::{PoolIndex, UpstreamIndex};
 
 // === impl Core ===
 
@@ -93,7 +93,7 @@ impl Core {
     /// Disconnects the clients of a pool that `is_affected` chooses, after the replies that they are owed.
     pub(super) fn disconnect_clients(
         &mut self,
-        pool: usize,
+        pool: PoolIndex,
         is_affected: impl Fn(&Client) -> bool,
     ) {
         let mut affected = Vec::new();
@@ -117,7 +117,7 @@ impl Core {
 
     /// Checks the dedicated connections of each pool in which a server was ejected or restored, by any worker.
     pub(super) fn check_ejections(&mut self) {
-        for index in 0..self.upstreams.pools.len() {
+        for index in self.upstreams.pools.indices() {
             let pool = self.upstreams.pools[index].as_mut();
             if pool.is_some_and(Pool::take_change_of_servers) {
                 self.check_dedicated_connections(index);
@@ -127,7 +127,7 @@ impl Core {
 
     /// Ends the dedicated connections of a pool whose keys or channels have moved to other servers. Their clients would
     /// wait for elements and messages that never come, or watch keys that no other client writes.
-    pub(super) fn check_dedicated_connections(&mut self, pool: usize) {
+    pub(super) fn check_dedicated_connections(&mut self, pool: PoolIndex) {
         let mut obsolete = Vec::new();
         for (_, client) in self.clients.iter() {
             if client.pool != pool {

@@ -11,7 +11,7 @@ use crate::connection::upstream::ConnectionState;
 use crate::counters::ServerStats;
 use crate::ejection::Server;
 use crate::pool::{Generation, Pool, PoolPlan};
-use crate::table::UpstreamIndex;
+use crate::table::{PerServer, PoolIndex, ServerIndex, UpstreamIndex};
 
 /// Whether abandoning some of a pool's server connections also abandons the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ enum Others {
 impl Core {
     /// Serves the pools in `plans`, and no others. Returns the index that each pool has in the core, in
     /// the order of `plans`.
-    pub fn reload(&mut self, plans: Vec<PoolPlan>, seed: u64) -> Vec<usize> {
+    pub fn reload(&mut self, plans: Vec<PoolPlan>, seed: u64) -> Vec<PoolIndex> {
         let mut indices = Vec::with_capacity(plans.len());
         for plan in plans {
             let index = match self.find_pool(&plan) {
@@ -35,7 +35,7 @@ impl Core {
             };
             indices.push(index);
         }
-        for index in 0..self.upstreams.pools.len() {
+        for index in self.upstreams.pools.indices() {
             if !indices.contains(&index) && self.upstreams.pools[index].is_some() {
                 self.remove_pool(index);
             }
@@ -44,8 +44,8 @@ impl Core {
     }
 
     /// Finds the pool whose clients can stay connected when it gets this plan.
-    fn find_pool(&self, plan: &PoolPlan) -> Option<usize> {
-        self.upstreams.pools.iter().position(|pool| {
+    fn find_pool(&self, plan: &PoolPlan) -> Option<PoolIndex> {
+        self.upstreams.pools.position(|pool| {
             pool.as_ref().is_some_and(|pool| {
                 !pool.is_removed
                     && pool.plan.conf.name == plan.conf.name
@@ -55,31 +55,30 @@ impl Core {
         })
     }
 
-    fn add_pool(&mut self, plan: PoolPlan, seed: u64) -> usize {
+    fn add_pool(&mut self, plan: PoolPlan, seed: u64) -> PoolIndex {
         let pool = Some(Pool::new(plan, seed));
-        match self.upstreams.pools.iter().position(Option::is_none) {
+        match self.upstreams.pools.position(Option::is_none) {
             Some(index) => {
                 self.upstreams.pools[index] = pool;
                 index
             }
-            None => {
-                self.upstreams.pools.push(pool);
-                self.upstreams.pools.len() - 1
-            }
+            None => self.upstreams.pools.push(pool),
         }
     }
 
     /// Gives a pool a new plan, and keeps the connections that fit the plan.
-    fn replace_pool(&mut self, index: usize, plan: PoolPlan, seed: u64) {
+    fn replace_pool(&mut self, index: PoolIndex, plan: PoolPlan, seed: u64) {
         let old_pool = self.upstreams.pool(index);
         let keeps_connections = has_same_login(&old_pool.plan, &plan);
         let keeps_database = old_pool.plan.conf.redis_db == plan.conf.redis_db;
         let old_servers = old_pool.plan.health.servers.clone();
-        let keeps_server = position_of(&plan.health.servers, &old_servers[0]).is_some();
+        let keeps_server =
+            position_of(&plan.health.servers, &old_servers[ServerIndex::FIRST]).is_some();
         let keeps_passthrough = keeps_server && plan.conf.passthrough;
-        let had_primary =
-            old_pool.plan.conf.sentinel.is_some() && !old_servers[0].address.is_unknown_primary();
-        let old_connections: Vec<_> = (0..old_servers.len())
+        let had_primary = old_pool.plan.conf.sentinel.is_some()
+            && !old_servers[ServerIndex::FIRST].address.is_unknown_primary();
+        let old_connections: Vec<_> = old_servers
+            .indices()
             .map(|server| old_pool.take_connections(server))
             .collect();
         let mut pool = Pool::new(plan, seed);
@@ -170,7 +169,7 @@ impl Core {
 
     /// Lets each client of a pool wait for the replies to its earlier requests before the next request is
     /// sent. The next request may take another connection and would overtake them.
-    fn wait_for_earlier_replies(&mut self, pool: usize) {
+    fn wait_for_earlier_replies(&mut self, pool: PoolIndex) {
         for (_, client) in self.clients.iter_mut() {
             if client.pool == pool {
                 client.flow.await_replies();
@@ -182,12 +181,11 @@ impl Core {
     /// longer in the pool, and all of them with [`Others::Abandon`]. They close when they are idle.
     fn abandon_connections(
         &mut self,
-        pool_index: usize,
+        pool_index: PoolIndex,
         abandoned: &[UpstreamIndex],
         others: Others,
     ) {
         let pool = self.upstreams.pools[pool_index].as_ref();
-        let servers = pool.map_or(&[][..], |pool| &pool.plan.health.servers[..]);
         let mut idle = Vec::new();
         for (upstream, up) in self.upstreams.connections.iter_mut() {
             if up.pool != pool_index || up.link.is_closed() {
@@ -198,7 +196,9 @@ impl Core {
                 && !abandoned.contains(&(upstream));
             // The index may have changed. `replace_pool` has not updated the connections that large
             // requests use alone, because the pool has no list of them.
-            up.server_index = position_of(servers, &up.server).filter(|_| is_kept);
+            up.server_index = pool
+                .and_then(|pool| position_of(&pool.plan.health.servers, &up.server))
+                .filter(|_| is_kept);
             if up.server_index.is_none() && up.is_idle() {
                 idle.push(upstream);
             }
@@ -210,12 +210,12 @@ impl Core {
 
     /// Removes a pool that is not in the configuration any more. Its clients get the replies to the
     /// requests that they have sent, and are disconnected.
-    fn remove_pool(&mut self, index: usize) {
+    fn remove_pool(&mut self, index: PoolIndex) {
         self.disconnect_clients(index, |_| true);
 
         let pool = self.upstreams.pool(index);
         pool.is_removed = true;
-        for server in 0..pool.connections.len() {
+        for server in pool.connections.indices() {
             pool.take_connections(server);
         }
         self.abandon_connections(index, &[], Others::Abandon);
@@ -223,7 +223,7 @@ impl Core {
     }
 
     /// Frees the place of a removed pool when it has no clients and no connections left.
-    pub(super) fn drop_pool_if_unused(&mut self, index: usize) {
+    pub(super) fn drop_pool_if_unused(&mut self, index: PoolIndex) {
         let pool = self.upstreams.pools[index].as_ref();
         if !pool.is_some_and(|pool| pool.is_removed) {
             return;
@@ -257,8 +257,8 @@ fn has_same_login(old: &PoolPlan, new: &PoolPlan) -> bool {
 }
 
 /// Finds the index of a server. A server that stays in the configuration keeps its `Arc`.
-fn position_of(servers: &[Arc<Server>], server: &Arc<Server>) -> Option<usize> {
-    servers.iter().position(|other| Arc::ptr_eq(other, server))
+fn position_of(servers: &PerServer<Arc<Server>>, server: &Arc<Server>) -> Option<ServerIndex> {
+    servers.position(|other| Arc::ptr_eq(other, server))
 }
 
 /// Counts an open connection in other statistics than before.

@@ -9,11 +9,11 @@ use crate::failure::Failure;
 use crate::forward::{fail_by_closing, fail_fragment, fail_with};
 use crate::redis::{command_discovery, continuity};
 use crate::state::request::{ClientId, ExpectedReply};
-use crate::table::{ClientIndex, TableIndex, UpstreamIndex};
+use crate::table::{ClientIndex, PoolIndex, ServerIndex, TableIndex, UpstreamIndex};
 
 impl Core {
     /// Counts a failure of a server, unless a reload has removed it from the pool.
-    pub(super) fn count_failure(&mut self, pool: usize, server: Option<usize>) {
+    pub(super) fn count_failure(&mut self, pool: PoolIndex, server: Option<ServerIndex>) {
         let now = self.upstreams.now;
         if let Some(server) = server {
             self.upstreams.pool(pool).count_failure(server, now);

@@ -75,7 +75,7 @@ impl Core {
         }
         let is_overdue = elapsed >= COMPLETED_WITHIN;
         let now = self.upstreams.now;
-        for pool in 0..self.upstreams.pools.len() {
+        for pool in self.upstreams.pools.indices() {
             self.disconnect_clients(pool, |client| {
                 client.replies.ending() == CloseState::Open
                     && client.session.blocked().is_none()

@@ -24,7 +24,7 @@ use crate::counters::{PoolCounters, WorkerStats};
 use crate::ejection::{PoolHealth, ServerHooks};
 use crate::limits::NEVER;
 use crate::placement::{Distribution, Rules};
-use crate::table::{ClientIndex, UpstreamIndex};
+use crate::table::{ClientIndex, PoolIndex, ServerIndex, TableIndex, UpstreamIndex};
 use crate::{Budget, ConnectionState, Core, Failure, PoolPlan};
 use cache_protocol::Protocol;
 use dedicated_clients::DedicatedClients;
@@ -100,7 +100,7 @@ impl ServerHooks for NoHooks {
 }
 
 /// Hooks that do nothing, for the server with any index.
-pub(super) fn no_hooks(_index: usize) -> Arc<dyn ServerHooks> {
+pub(super) fn no_hooks(_index: ServerIndex) -> Arc<dyn ServerHooks> {
     Arc::new(NoHooks)
 }
 
@@ -157,7 +157,7 @@ struct World {
     cut_off: u64,
     plans: Vec<PoolPlan>,
     /// Index in the core of each pool.
-    places: Vec<usize>,
+    places: Vec<PoolIndex>,
     peers: BTreeMap<ClientIndex, Peer>,
     transaction_clients: BTreeMap<ClientIndex, TransactionClient>,
     dedicated: DedicatedClients,

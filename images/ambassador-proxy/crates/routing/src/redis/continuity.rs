@@ -13,21 +13,27 @@ use crate::failure::Failure;
 use crate::forward::sender;
 use crate::pool::Pool;
 use crate::state::continuity::RunId;
-use crate::table::UpstreamIndex;
+use crate::table::{ServerIndex, UpstreamIndex};
 
 /// Notes the server before the first request of a client.
 pub(crate) fn begin(client: &mut Client, pool: &Pool) {
-    let generation = || pool.connections[0].generation.clone();
+    let generation = || pool.connections[ServerIndex::FIRST].generation.clone();
     client.continuity.first_generation = pool.has_one_server().then(generation);
 }
 
 /// Whether the pool has been in contact with its only server since the client's first request.
 pub(super) fn is_unbroken(client: &Client, pool: &Pool) -> bool {
-    client.continuity.first_generation.as_ref() == Some(&pool.connections[0].generation)
+    client.continuity.first_generation.as_ref()
+        == Some(&pool.connections[ServerIndex::FIRST].generation)
 }
 
 /// Notes a scan of one key. Returns whether the previous call for this key may have reached another server.
-pub(super) fn note_key_scan(client: &mut Client, pool: &Pool, server: usize, key: &[u8]) -> bool {
+pub(super) fn note_key_scan(
+    client: &mut Client,
+    pool: &Pool,
+    server: ServerIndex,
+    key: &[u8],
+) -> bool {
     let key = fingerprint(key);
     let generation = &pool.connections[server].generation;
     (client.continuity.key_scan)
@@ -39,7 +45,7 @@ pub(super) fn note_key_scan(client: &mut Client, pool: &Pool, server: usize, key
 pub(super) fn run_id(
     client: &mut Client,
     upstreams: &mut Upstreams,
-    server: usize,
+    server: ServerIndex,
 ) -> Result<Option<RunId>, Failure> {
     if let Some(failure) = client.continuity.failure.take() {
         return Err(failure);

@@ -140,7 +140,7 @@ fn send_to_all(client: &mut Client, upstreams: &mut Upstreams, merge: Merge, fra
         _ => false,
     };
     let servers = match pool.live_servers() {
-        _ if needs_ejected_servers => (0..pool.server_count()).collect(),
+        _ if needs_ejected_servers => pool.primaries().collect(),
         Ok(servers) => servers,
         Err(failure) => return forward_to(client, upstreams, Err(failure), frame, ReplyKind::Line),
     };

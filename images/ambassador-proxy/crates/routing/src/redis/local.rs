@@ -17,6 +17,7 @@ use crate::ejection::Version;
 use crate::forward::{Handled, close_after_error, note_rejection};
 use crate::passthrough;
 use crate::pool::PoolPlan;
+use crate::table::{PoolIndex, ServerIndex};
 
 /// An error for the client, encoded in RESP.
 struct ErrorReply(&'static str);
@@ -38,7 +39,7 @@ pub(super) fn handle(
     }
     if lacks_primary(client, upstreams) {
         // Libraries take a reply to `HELLO` or `PING` as proof that they have reconnected, and stop backing off.
-        match continuity::run_id(client, upstreams, 0) {
+        match continuity::run_id(client, upstreams, ServerIndex::FIRST) {
             Ok(None) => return Handled::Later,
             Err(failure) if upstreams.pool(client.pool).disconnects_after(failure) => {
                 disconnect(client, upstreams);
@@ -60,7 +61,7 @@ fn lacks_primary(client: &Client, upstreams: &Upstreams) -> bool {
         return false;
     };
     let is_ready = |upstream| upstreams.connections[upstream].is_ready();
-    client.continuity.failure.is_some() || !pool.connections[0].all().any(is_ready)
+    client.continuity.failure.is_some() || !pool.connections[ServerIndex::FIRST].all().any(is_ready)
 }
 
 /// Replies to a command without contacting a server.
@@ -363,7 +364,7 @@ fn client_command(
 }
 
 /// The reply to `INFO`.
-fn info(upstreams: &mut Upstreams, pool: usize) -> String {
+fn info(upstreams: &mut Upstreams, pool: PoolIndex) -> String {
     let pool = upstreams.pool(pool);
     let conf = &pool.plan.conf;
     let live = pool.plan.health.live().iter().filter(|&&live| live).count();

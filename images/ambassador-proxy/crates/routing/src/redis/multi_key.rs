@@ -12,13 +12,14 @@ use timestamps::MonotonicUs;
 use crate::failure::Failure;
 use crate::pool::{PLACEHOLDER, Pool};
 use crate::refusal::Refusal;
+use crate::table::ServerIndex;
 
 /// Why a script is refused, with both remedies.
 const SPREAD_SCRIPT: &str = "its keys are on different servers; give them the same hash tag, or set \
     `compat: strict` in the pool to run scripts on the server of their first key";
 
 /// The server that gets a request, or the failure that its client gets instead.
-pub(crate) type Server = Result<usize, Failure>;
+pub(crate) type Server = Result<ServerIndex, Failure>;
 
 /// Why no single server can execute a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use crate::connection::upstream::ReplyTarget;
 use crate::connection::upstreams::Upstreams;
 use crate::forward::sender;
 use crate::state::redirects::{Attempt, Refused};
-use crate::table::UpstreamIndex;
+use crate::table::{ServerIndex, UpstreamIndex};
 
 impl Refused {
     /// Adds the request to the output of a connection.
@@ -70,7 +70,9 @@ pub(crate) fn keep(client: &mut Client, upstreams: &mut Upstreams, refused: Refu
         .add(u64::from(refused.redirect != Redirect::ToPrimary));
     let pool = upstreams.pool(client.pool);
     if refused.redirect.destination().is_some() && refused.redirected_attempt(pool).is_none() {
-        pool.plan.health.servers[0].hooks.request_discovery();
+        pool.plan.health.servers[ServerIndex::FIRST]
+            .hooks
+            .request_discovery();
     }
 
     if !upstreams.redirected_clients.contains(&client.id) {

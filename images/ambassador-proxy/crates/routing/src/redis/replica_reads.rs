@@ -9,6 +9,7 @@ use timestamps::MonotonicUs;
 use crate::client::Client;
 use crate::pool::Pool;
 use crate::state::replica_reads::ReplicaReads;
+use crate::table::ServerIndex;
 
 /// Which server of a shard gets a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +61,7 @@ impl Reader {
     }
 
     #[inline]
-    pub(super) fn server(self, pool: &Pool, primary: usize, now: MonotonicUs) -> usize {
+    pub(super) fn server(self, pool: &Pool, primary: ServerIndex, now: MonotonicUs) -> ServerIndex {
         match self {
             Reader::Primary => primary,
             Reader::Replica(choice) => pool.reader(primary, choice, now),

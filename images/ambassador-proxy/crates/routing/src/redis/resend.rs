@@ -19,6 +19,7 @@ use crate::state::ownership::Purpose;
 use crate::state::redirects::{Attempt, Refused};
 use crate::state::replay_buffer::ReplayRequest;
 use crate::state::request::ExpectedReply;
+use crate::table::ServerIndex;
 use crate::time::Timeout;
 
 /// How long redirects are followed in a pool without a timeout.
@@ -91,7 +92,7 @@ impl Refused {
             pool.server_of_slot(self.slot())
         } else {
             let mut owners = self.request.keys().map(|key| pool.locate(key, now));
-            let first = owners.next().unwrap_or(Ok(0));
+            let first = owners.next().unwrap_or(Ok(ServerIndex::FIRST));
             // A reload may have spread the keys over several shards.
             if owners.any(|owner| owner != first) && !pool.ignores_keys() {
                 return Err(Failure::Replaced);

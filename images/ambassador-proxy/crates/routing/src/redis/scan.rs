@@ -40,7 +40,7 @@ fn scan_from(
     args: Arguments<'_>,
     cursor: Cursor,
 ) -> Handled {
-    let server = cursor.server as usize;
+    let server = cursor.server;
     let run_id = match continuity::run_id(client, upstreams, server) {
         Ok(Some(run_id)) => run_id,
         Ok(None) => return Handled::Later,
@@ -52,7 +52,7 @@ fn scan_from(
     };
 
     let pool = upstreams.pool(client.pool);
-    let position = Position::new(pool, cursor.server, run_id);
+    let position = Position::new(pool, server, run_id);
     let is_valid = match cursor.checksum {
         // `SCAN` in a transaction or a script returns the server's own cursor.
         0 => cursor == Cursor::default() || !pool.is_cluster(),

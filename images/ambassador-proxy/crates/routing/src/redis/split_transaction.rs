@@ -19,6 +19,7 @@ use crate::pool::PLACEHOLDER;
 use crate::state::fragments::{Merge, MergedReply, Step};
 use crate::state::request::ExpectedReply;
 use crate::state::transaction::Transaction;
+use crate::table::PoolIndex;
 
 /// The transaction for one server.
 #[derive(Debug)]
@@ -120,7 +121,7 @@ pub(super) fn execute(
 /// Finds the server and the slot of a command. A command without keys joins a transaction that is sent anyway.
 fn locate(
     upstreams: &mut Upstreams,
-    pool: usize,
+    pool: PoolIndex,
     parts: &Parts,
     transaction: &Transaction,
     keys: &[Key],
@@ -138,7 +139,7 @@ fn locate(
 /// Gives each server its keys of a command such as `MSET`. `None` if the command cannot be split.
 fn split_command(
     upstreams: &mut Upstreams,
-    pool: usize,
+    pool: PoolIndex,
     parts: &mut Parts,
     frame: &[u8],
 ) -> Option<Step> {

@@ -28,7 +28,7 @@ use crate::state::request::{ExpectedReply, Sender};
 use crate::state::subscriber::{
     Change, Link, LinkedName, NewSubscriptions, SUBSCRIPTION_BYTES, Subscriber,
 };
-use crate::table::UpstreamIndex;
+use crate::table::{ServerIndex, UpstreamIndex};
 
 /// Each server publishes the events of its own keys on channels that begin like this.
 const NOTIFICATION_PREFIXES: [&[u8]; 2] = [b"__keyspace@", b"__keyevent@"];
@@ -39,7 +39,7 @@ impl Subscriber {
         &mut self,
         upstreams: &mut Upstreams,
         sender: Sender,
-        server: usize,
+        server: ServerIndex,
     ) -> Result<UpstreamIndex, Failure> {
         for link in &self.links {
             if upstreams.server_of(link.upstream) == Some(server) {
@@ -98,7 +98,7 @@ fn servers_of(
     kind: Channels,
     name: &[u8],
     now: MonotonicUs,
-) -> Result<Vec<usize>, Failure> {
+) -> Result<Vec<ServerIndex>, Failure> {
     let needs_all = kind == Channels::Patterns || is_notification(name) || pool.ignores_keys();
     if needs_all && !is_on_every_node(pool, kind, name) {
         return pool.live_servers();
@@ -383,7 +383,7 @@ fn refuse(client: &mut Client, upstreams: &mut Upstreams, new: NewSubscriptions)
 /// Keeps a command that a node of a cluster has refused with a redirect, for another attempt.
 fn retry(client: &mut Client, upstreams: &mut Upstreams, new: NewSubscriptions) {
     let servers = &upstreams.pool(client.pool).plan.health.servers;
-    servers[0].hooks.request_discovery();
+    servers[ServerIndex::FIRST].hooks.request_discovery();
 
     let mut args = vec![new.kind.subscribe().as_bytes()];
     args.extend(new.names.iter().map(|(name, _)| name.as_slice()));

@@ -13,6 +13,7 @@ use super::multi_key::{MultiKeyError, locate_keys};
 use super::redirects;
 use crate::client::Client;
 use crate::connection::dedicated;
+use crate::table::ServerIndex;
 
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
@@ -107,7 +108,7 @@ pub(super) fn send_again(
 pub(super) fn is_with_watched_keys(
     client: &Client,
     upstreams: &mut Upstreams,
-    server: usize,
+    server: ServerIndex,
     key: &[u8],
 ) -> bool {
     let Some(claim) = client.session.watch() else {

@@ -6,12 +6,13 @@ use cache_pools::cursors::{Cursor, Cursors, checksum, fingerprint};
 
 use super::continuity::RunId;
 use crate::pool::Pool;
+use crate::table::{ServerIndex, TableIndex};
 
 /// The server that a call of `SCAN` goes to.
 #[derive(Debug)]
 pub(crate) struct Position {
     /// Index of the server in the configuration.
-    server: u64,
+    server: ServerIndex,
     run_id: RunId,
     /// Number of servers in the configuration.
     servers: u64,
@@ -21,7 +22,7 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    pub(crate) fn new(pool: &Pool, server: u64, run_id: RunId) -> Position {
+    pub(crate) fn new(pool: &Pool, server: ServerIndex, run_id: RunId) -> Position {
         let health = &pool.plan.health;
         let labels: String = pool
             .plan
@@ -50,12 +51,12 @@ impl Position {
     /// The cursor for the client when this server has replied with `server_cursor`.
     pub(crate) fn next_cursor(&self, server_cursor: u64) -> u64 {
         // After the last key of a server, the scan continues with the next one.
-        let server = self.server + u64::from(server_cursor == 0);
-        if server == self.servers {
+        let position = self.server.position() + usize::from(server_cursor == 0);
+        if position as u64 == self.servers {
             return 0;
         }
         let cursor = Cursor {
-            server,
+            server: ServerIndex::new(position),
             server_cursor,
             checksum: self.checksum(server_cursor),
         };

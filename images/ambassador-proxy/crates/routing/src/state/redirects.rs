@@ -13,6 +13,7 @@ use super::request::ExpectedReply;
 use crate::config::Address;
 use crate::pool::Pool;
 use crate::slots::slot_of;
+use crate::table::ServerIndex;
 
 /// Pauses while a slot is moving, or while the nodes disagree about it.
 const RETRY: RetryPolicy = RetryPolicy {
@@ -56,7 +57,7 @@ pub(crate) struct Refused {
 /// The server that gets a refused request next.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Attempt {
-    pub(crate) server: usize,
+    pub(crate) server: ServerIndex,
     /// Whether the server needs `ASKING` before the request.
     pub(crate) is_asking: bool,
 }
@@ -119,17 +120,15 @@ impl Refused {
     /// Where the redirect leads. `None` if it names no node, or one that is not among the servers yet.
     pub(crate) fn redirected_attempt(&self, pool: &Pool) -> Option<Attempt> {
         let destination = self.redirect.destination()?;
-        let server =
-            pool.plan
-                .conf
-                .primaries()
-                .iter()
-                .position(|server| match &server.address {
-                    Address::Tcp { host, port } => {
-                        *host == destination.host && *port == destination.port
-                    }
-                    Address::Unix(_) => false,
-                })?;
+        let server = pool
+            .plan
+            .conf
+            .find_primary(|server| match &server.address {
+                Address::Tcp { host, port } => {
+                    *host == destination.host && *port == destination.port
+                }
+                Address::Unix(_) => false,
+            })?;
         let is_asking = matches!(self.redirect, Redirect::Ask(_));
         Some(Attempt { server, is_asking })
     }

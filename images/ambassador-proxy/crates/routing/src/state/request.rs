@@ -3,7 +3,7 @@
 use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp::RespVersion;
 
-use crate::table::ClientIndex;
+use crate::table::{ClientIndex, PoolIndex};
 
 /// Fragment number of a request that was not split, so that its reply needs no merging.
 pub(crate) const WHOLE: u16 = u16::MAX;
@@ -36,7 +36,7 @@ pub(crate) struct ExpectedReply {
 pub(crate) struct Sender {
     pub(crate) id: ClientId,
     /// Index of the client's pool in [`Upstreams::pools`].
-    pub(crate) pool: usize,
+    pub(crate) pool: PoolIndex,
     pub(crate) resp: RespVersion,
     /// Length of the request as the client has sent it.
     pub(crate) request_bytes: usize,

@@ -6,7 +6,7 @@ use timestamps::MonotonicUs;
 use crate::config::Compat;
 use crate::failure::Failure;
 use crate::pool::Pool;
-use crate::table::UpstreamIndex;
+use crate::table::{ServerIndex, TableIndex, UpstreamIndex};
 
 /// Value of [`SplitPlan::fragment_of_group`] for groups that have no key of the request.
 const NO_FRAGMENT: u16 = u16::MAX;
@@ -25,7 +25,7 @@ pub(crate) struct SplitPlan {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Target {
     /// Index of the server in its pool, or why the keys have none.
-    pub(crate) server: Result<usize, Failure>,
+    pub(crate) server: Result<ServerIndex, Failure>,
     /// The slot of the keys in a cluster. In other pools the index of their server, or the next one if they have none.
     pub(crate) group: usize,
     /// Number of keys.
@@ -58,7 +58,7 @@ impl SplitPlan {
             let group = if pool.is_cluster() {
                 usize::from(pool.slot(key))
             } else {
-                server.unwrap_or(server_count)
+                server.map_or(server_count, ServerIndex::position)
             };
             if group >= self.fragment_of_group.len() {
                 self.fragment_of_group.resize(group + 1, NO_FRAGMENT);

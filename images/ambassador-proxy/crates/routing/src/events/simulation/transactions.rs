@@ -124,7 +124,7 @@ impl TransactionClient {
             let server = placement
                 .locate(key.as_bytes(), || 0)
                 .expect("all are live");
-            servers.insert(self.conf.servers[server as usize].label.clone());
+            servers.insert(self.conf.servers[server].label.clone());
         }
         if let Some(transaction) = &self.transaction {
             servers.extend(transaction.server.clone());

@@ -215,7 +215,7 @@ impl World {
             5 => {
                 // In the real proxy, health checks take ejected servers back.
                 for plan in &self.plans {
-                    for server in 0..plan.health.servers.len() {
+                    for server in plan.health.servers.indices() {
                         plan.health.restore(server);
                     }
                 }
@@ -223,8 +223,8 @@ impl World {
             6 => {
                 let pool = self.rng.below(self.plans.len());
                 let servers = &self.plans[pool].health.servers;
-                self.core
-                    .leave_address(&servers[self.rng.below(servers.len())], |_| true);
+                let server = ServerIndex::new(self.rng.below(servers.len()));
+                self.core.leave_address(&servers[server], |_| true);
             }
             _ => {
                 let at = self.rng.below(self.servers.len());
@@ -267,7 +267,7 @@ impl World {
             let number: usize = pools[at].name[1..].parse().expect("names are numbers");
             let pool = &mut pools[at];
             match self.rng.below(6) {
-                0 if pool.servers.len() > 1 => drop(pool.servers.remove(0)),
+                0 if pool.servers.len() > 1 => drop(pool.servers.remove(ServerIndex::FIRST)),
                 1 => {
                     let new = make_server(number, 4 + self.rng.below(3));
                     if pool.servers.iter().all(|server| server.label != new.label) {

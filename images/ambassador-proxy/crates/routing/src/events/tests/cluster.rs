@@ -20,7 +20,7 @@ use crate::counters::PoolCounters;
 use crate::ejection::PoolHealth;
 use crate::simulation::no_hooks;
 use crate::slots::slot_of;
-use crate::table::{ClientIndex, TableIndex, UpstreamIndex};
+use crate::table::{ClientIndex, PoolIndex, ServerIndex, TableIndex, UpstreamIndex};
 use crate::{Budget, ConnectionState, Core, PoolPlan};
 use nodes::{Cluster, Connection, Migration, values_of};
 
@@ -109,7 +109,7 @@ impl World {
         }
         world.discover();
         for _ in 0..CLIENTS {
-            world.core.accept(0).unwrap();
+            world.core.accept(PoolIndex::FIRST).unwrap();
             world.peers.push(Peer::default());
         }
         world
@@ -247,13 +247,13 @@ impl World {
         if self.has_replicas {
             for (index, node) in primaries.iter().enumerate() {
                 conf.servers.push(server_config(&format!("r{node}")));
-                conf.replica_of.push(index);
+                conf.replica_of.push(ServerIndex::new(index));
             }
         }
         for (&slot, owner) in &self.cluster.owners {
             conf.slots.push(SlotRange {
                 slots: slot..=slot,
-                server: primaries.binary_search(owner).unwrap(),
+                server: ServerIndex::new(primaries.binary_search(owner).unwrap()),
             });
         }
 

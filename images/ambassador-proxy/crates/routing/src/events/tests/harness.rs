@@ -32,7 +32,7 @@ use super::pools::pool_config;
 use crate::counters::{PoolCounters, WorkerStats};
 use crate::ejection::PoolHealth;
 use crate::simulation::no_hooks;
-use crate::table::{ClientIndex, UpstreamIndex};
+use crate::table::{ClientIndex, PoolIndex, UpstreamIndex};
 use crate::{Budget, ConnectionState, Core, Failure, PoolPlan};
 
 #[derive(Debug, Default)]
@@ -232,7 +232,7 @@ impl Harness {
             .map(|key: u32| format!("k{key}"))
             .filter(|key| {
                 let server = placement.locate(key.as_bytes(), || 0).unwrap();
-                placement.members()[server as usize].label == name
+                placement.members()[server].label == name
             });
         let key = owned.nth(number).unwrap();
         self.keys.insert((name.to_owned(), number), key.clone());
@@ -285,7 +285,7 @@ impl Harness {
 
     fn client(&mut self, who: &str, what: &str) -> Result<(), String> {
         if !self.peers.contains_key(who) {
-            let (index, closed) = match self.core.accept(0) {
+            let (index, closed) = match self.core.accept(PoolIndex::FIRST) {
                 Ok(id) => (id.index, false),
                 Err(refusal) => {
                     let from_proxy = refusal.to_vec();
@@ -406,10 +406,7 @@ impl Harness {
             Vec::new()
         };
         let health = &self.plan.as_ref().unwrap().health;
-        let place = health
-            .servers
-            .iter()
-            .position(|server| server.label == label);
+        let place = health.servers.position(|server| server.label == label);
         let index = self
             .connections
             .iter()

@@ -6,6 +6,7 @@ use cache_protocol::Protocol;
 
 use crate::config::{Address, Compat, EjectMode, Password, PoolConfig, ServerConfig, SlotRange};
 use crate::placement::Distribution;
+use crate::table::{ServerIndex, TableIndex};
 
 /// A pool with these keys, of which `servers` is the last one. The distribution is `modula`.
 pub(super) fn pool_config(line: &str) -> PoolConfig {
@@ -44,7 +45,10 @@ fn set(pool: &mut PoolConfig, key: &str, value: &str) {
         ("auto_eject_hosts", _) => pool.auto_eject_hosts = value.parse().unwrap(),
         ("cluster", "true") => {
             // The first server has the key `bar`, and the second one has `foo`.
-            let half = |slots, server| SlotRange { slots, server };
+            let half = |slots, server| SlotRange {
+                slots,
+                server: ServerIndex::new(server),
+            };
             pool.cluster = true;
             pool.slots = vec![half(0..=8191, 0), half(8192..=16383, 1)];
         }
@@ -57,7 +61,10 @@ fn set(pool: &mut PoolConfig, key: &str, value: &str) {
         ("sentinel", _) => pool.sentinel = Some(value.to_owned()),
         ("sentinel_shards", "all") => pool.sentinel_shards = pool.servers.clone(),
         ("replica_of", _) => {
-            pool.replica_of = value.split(' ').map(|it| it.parse().unwrap()).collect()
+            pool.replica_of = value
+                .split(' ')
+                .map(|it| ServerIndex::new(it.parse().unwrap()))
+                .collect()
         }
         ("redis", "true") => pool.protocol = Protocol::Redis,
         ("redis_auth", _) => pool.redis_auth = Some(Password::from(value.to_owned())),

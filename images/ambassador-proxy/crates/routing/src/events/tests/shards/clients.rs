@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use cache_protocol::resp::push_request;
 
 use super::{CLIENTS, FAILING_SHARD, SHARDS, World};
-use crate::table::{ClientIndex, TableIndex};
+use crate::table::{ClientIndex, PoolIndex, TableIndex};
 
 const SOCKET_BYTES: [usize; 3] = [16_384, 65_536, 200_000];
 
@@ -128,7 +128,8 @@ impl World {
                 socket_bytes: *self.rng.pick(&SOCKET_BYTES),
                 ..Peer::default()
             };
-            self.peers.insert(self.core.accept(0).unwrap().index, peer);
+            self.peers
+                .insert(self.core.accept(PoolIndex::FIRST).unwrap().index, peer);
         }
         let index = ClientIndex::new(self.rng.below(CLIENTS));
         let is_idle = |peer: &Peer| peer.expected.is_empty() && !peer.half_closes;

@@ -11,7 +11,7 @@ use crate::ejection::PoolHealth;
 use crate::events::tests::pools::{pool_config, server_config};
 use crate::simulation::no_hooks;
 use crate::slots::slot_of;
-use crate::table::UpstreamIndex;
+use crate::table::{ServerIndex, TableIndex, UpstreamIndex};
 
 /// A pool of fixed servers that have the names of the shards.
 fn fixed_pool() -> PoolConfig {
@@ -26,7 +26,7 @@ pub(super) fn tags_of_shards() -> Vec<String> {
     let tag_of = |shard| {
         (0..1000)
             .map(|number| format!("{number}-shard-tag"))
-            .find(|tag| placement.locate(tag.as_bytes(), || 0).unwrap() as usize == shard)
+            .find(|tag| placement.locate(tag.as_bytes(), || 0).unwrap() == ServerIndex::new(shard))
             .unwrap()
     };
     (0..SHARDS).map(tag_of).collect()
@@ -163,7 +163,7 @@ impl World {
                 let slot = slot_of(self.tags[shard].as_bytes());
                 conf.slots.push(SlotRange {
                     slots: slot..=slot,
-                    server: shard,
+                    server: ServerIndex::new(shard),
                 });
             }
         }
@@ -172,7 +172,7 @@ impl World {
                 let mut replica = server_config(&format!("n{index}"));
                 replica.label.insert_str(0, "replica:");
                 conf.servers.push(replica);
-                conf.replica_of.push(node.shard);
+                conf.replica_of.push(ServerIndex::new(node.shard));
             }
         }
         conf
