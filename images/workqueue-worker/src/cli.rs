@@ -27,7 +27,7 @@ use anyhow::{Result, bail};
 use processes::own_binary;
 use queue::ask::Ask;
 use queue::pipeline::{Kind, Pipeline, Scope};
-use queue::{Changed, Checked, Choice, Failure, Item, Outcome, Page, Pause, State, ask};
+use queue::{Changed, Checked, Choice, Failure, Item, Outcome, Page, Pause, StageName, State, ask};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 use tracing::info;
@@ -134,7 +134,7 @@ pub(crate) fn log_attempt(item: &Item, finished: &Finished) {
     let took_ms = finished.took.as_millis();
     let log = finished.log.end(4096);
     let code = finished.code;
-    let stage = &item.stage;
+    let stage = item.stage.as_str();
     let item = item.id.as_str();
     match &finished.outcome {
         Outcome::Done(files) => info!(
@@ -185,7 +185,7 @@ pub(crate) fn check(pipeline: &Pipeline) {
         };
         let needs = stage.needs.iter().map(|need| match &need.port {
             Some(port) => format!("{}.{port}", need.stage),
-            None => need.stage.clone(),
+            None => need.stage.to_string(),
         });
         let needs: Vec<String> = needs.collect();
         let from = if needs.is_empty() {
@@ -227,7 +227,7 @@ impl QueueCommand {
         let item = self.client.ask(ask::Item(name.clone())).await;
         let is_item = unless_refused(item)?.is_some();
         if is_stage && !is_item {
-            choice.stage = choice.ids.pop().map(|name| name.to_string());
+            choice.stage = choice.ids.pop().map(|name| name.as_str().into());
         }
         Ok(choice)
     }
@@ -357,7 +357,7 @@ impl QueueCommand {
         let stage = args.stage();
         loop {
             let status = self.client.ask(ask::Status).await?;
-            let meant = |name: &str| stage.as_ref().is_none_or(|stage| stage == name);
+            let meant = |name: &StageName| stage.as_ref().is_none_or(|stage| stage == name);
             let leased = status
                 .stages
                 .iter()

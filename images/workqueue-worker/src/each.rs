@@ -164,7 +164,7 @@ impl Each {
             ..Run::default()
         };
         let stage = Stage {
-            name: STAGE.to_owned(),
+            name: STAGE.into(),
             run: Some(run),
             retry: self.retry,
             lease_ms: 30_000,

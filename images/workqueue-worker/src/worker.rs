@@ -28,8 +28,8 @@ use parking_lot::Mutex;
 use queue::name::decoded_path;
 use queue::pipeline::{Pipeline, Resources, Run, StagePosition};
 use queue::{
-    Beat, Claim, Claimed, Epoch, Failure, Held, Item, ItemId, Outcome, Report, Verdict, WorkerName,
-    ask,
+    Beat, Claim, Claimed, Epoch, Failure, Held, Item, ItemId, Outcome, Report, StageName, Verdict,
+    WorkerName, ask,
 };
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
@@ -82,7 +82,7 @@ pub(crate) struct Machine {
     pub(crate) dir: PathBuf,
     pub(crate) place: ExecTarget,
     /// Names of the stages whose items the worker takes. Empty for all stages.
-    pub(crate) stages: Vec<String>,
+    pub(crate) stages: Vec<StageName>,
     /// Whether the worker may have more items than slots. That is only right if no other worker could run them.
     pub(crate) takes_items_ahead: bool,
 }
@@ -390,7 +390,7 @@ impl Worker {
         for stage in &self.machine.stages {
             if pipeline.position(stage).is_none() {
                 warn!(
-                    stage,
+                    stage = stage.as_str(),
                     "the new pipeline lacks a stage that --stage names; this worker gets only items of its other stages"
                 );
             }

@@ -2,13 +2,14 @@
 
 use anyhow::{Result, bail, ensure};
 use management::{Loaded, Subcommand};
+use queue::StageName;
 use queue::pipeline::Pipeline;
 
 use super::is_set_by_flag;
 use crate::config::Args;
 
 /// The stages that flags, a variable or the configuration file name. Empty for all stages.
-pub(super) fn chosen(loaded: &Loaded<Args>) -> Vec<String> {
+pub(super) fn chosen(loaded: &Loaded<Args>) -> Vec<StageName> {
     if let Subcommand::Own(command) = &loaded.subcommand
         && let Some(names) = command.worker_stages()
         && !names.is_empty()
@@ -31,7 +32,7 @@ pub(super) fn refuse_misplaced(loaded: &Loaded<Args>) -> Result<()> {
 }
 
 /// Fails if a worker would never get an item of one of these stages.
-pub(super) fn check(names: &[String], pipeline: &Pipeline) -> Result<()> {
+pub(super) fn check(names: &[StageName], pipeline: &Pipeline) -> Result<()> {
     let known: Vec<&str> = pipeline
         .stages
         .iter()

@@ -6,7 +6,7 @@ use management::duration;
 use management::facts::{Facts, Level, Table, event_lifetime, rough_duration};
 use management::secret::{hide_in_words, redact_value};
 use queue::pipeline::{Pipeline, Stage};
-use queue::{StageStatus, State, Status, UNBLOCK, ask};
+use queue::{StageName, StageStatus, State, Status, UNBLOCK, ask};
 use serde_json::{Value, json};
 
 use crate::client::Client;
@@ -172,7 +172,7 @@ fn worker_table(list: &WorkerList) -> Table {
     let mut table = Table::new("Workers", &["Worker", "Stages"], &["Running", "Free slots"]);
     for worker in &list.workers {
         let running: u64 = worker.running.values().sum();
-        let stages: Vec<&str> = worker.running.keys().map(String::as_str).collect();
+        let stages: Vec<&str> = worker.running.keys().map(StageName::as_str).collect();
         let stages = if running == 0 {
             "-".to_owned()
         } else {

@@ -6,7 +6,7 @@ use std::path::{PathBuf, absolute};
 use anyhow::Result;
 use queue::name::hash;
 use queue::pipeline::Stage;
-use queue::{IDS_MAX, ItemId, Known, KnownItem, Run, RunName, Staleness, Version, ask};
+use queue::{IDS_MAX, ItemId, Known, KnownItem, Run, RunName, StageName, Staleness, Version, ask};
 
 use super::Submitter;
 use super::inputs::{Input, Origin};
@@ -24,7 +24,7 @@ pub(super) struct KnownRun {
     /// What the workers have reported about the outputs of these files.
     pub(super) warnings: BTreeSet<String>,
     /// For each stage with results that do not count: one of the reasons.
-    pub(super) stale_stages: BTreeMap<String, Staleness>,
+    pub(super) stale_stages: BTreeMap<StageName, Staleness>,
 }
 
 /// The state of an input's results. A call keeps it for each input, so it is small.

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
+use queue::StageName;
 use queue_store::QueueStore;
 use queue_store::redis::Contact;
 
@@ -39,7 +40,7 @@ pub(crate) struct Args {
     pub(crate) url: String,
     /// Run only this stage's commands. Repeatable, or comma-separated [default: all stages]
     #[arg(long = "stage", value_name = "STAGE", value_delimiter = ',')]
-    pub(crate) worker_stages: Vec<String>,
+    pub(crate) worker_stages: Vec<StageName>,
     /// Unix socket of a `workqueue-worker shim` in another container, which runs all commands for this worker
     #[arg(long, value_name = "SOCKET")]
     pub(crate) shim: Option<PathBuf>,

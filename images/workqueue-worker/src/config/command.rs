@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use clap::Command;
 use management::docs::DocsArgs;
 use management::{ImageArgs, help};
+use queue::StageName;
 
 pub(crate) use self::client::{ClientCommand, GcArgs, ItemArgs, StageArgs, WaitArgs};
 pub(crate) use self::make::MakeArgs;
@@ -73,7 +74,7 @@ pub(crate) enum OwnCommand {
 #[group(skip)]
 pub(crate) struct WorkArgs {
     #[arg(id = "stage", long, value_name = "STAGE", value_delimiter = ',', help = STAGES_HELP)]
-    pub(crate) stages: Vec<String>,
+    pub(crate) stages: Vec<StageName>,
 }
 
 #[derive(clap::Args, Debug)]
@@ -131,7 +132,7 @@ impl OwnCommand {
     }
 
     /// The values of `--stage` after `run` or `work`. `None` for other commands.
-    pub(crate) fn worker_stages(&self) -> Option<&[String]> {
+    pub(crate) fn worker_stages(&self) -> Option<&[StageName]> {
         match self {
             Self::Run(args) => Some(&args.stages),
             Self::Work(args) => Some(&args.stages),

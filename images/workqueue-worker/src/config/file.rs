@@ -10,6 +10,7 @@ use management::settings::{
 };
 use management::{ConfigError, Location};
 use object_storage::{StoreConfig, StoreKeys};
+use queue::StageName;
 use queue::pipeline::{Kind, Pipeline, Stage};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -134,7 +135,7 @@ impl Config {
 
 /// Lets the queue store the results that go to a bucket and to other stages, whose workers may not reach the bucket.
 fn mark_passed_on(stages: &mut [Stage]) {
-    let needed: Vec<String> = stages
+    let needed: Vec<StageName> = stages
         .iter()
         .flat_map(|stage| &stage.needs)
         .map(|need| need.stage.clone())
@@ -148,14 +149,14 @@ fn mark_passed_on(stages: &mut [Stage]) {
 
 /// Validates the `needs` of all stages, and sorts the stages topologically.
 fn sorted(mut left: Vec<(Stage, &Field<'_>)>) -> Result<Vec<Stage>, ConfigError> {
-    let names: Vec<String> = left.iter().map(|(stage, _)| stage.name.clone()).collect();
+    let names: Vec<StageName> = left.iter().map(|(stage, _)| stage.name.clone()).collect();
     for (stage, field) in &left {
         for need in &stage.needs {
             let needs = field.at("needs");
             let of = left.iter().find(|(it, _)| it.name == need.stage);
             let Some((of, _)) = of else {
                 let expected = format!("one of the stages {}", names.join(", "));
-                return Err(needs.unexpected(&need.stage, expected));
+                return Err(needs.unexpected(need.stage.as_str(), expected));
             };
             let Some(port) = &need.port else { continue };
             let ports: Vec<String> = match &of.kind {
@@ -178,7 +179,7 @@ fn sorted(mut left: Vec<(Stage, &Field<'_>)>) -> Result<Vec<Stage>, ConfigError>
     }
     let mut stages: Vec<Stage> = Vec::new();
     while !left.is_empty() {
-        let known = |name: &String| stages.iter().any(|stage| stage.name == *name);
+        let known = |name: &StageName| stages.iter().any(|stage| stage.name == *name);
         let next = left
             .iter()
             .position(|(it, _)| it.needs.iter().all(|need| known(&need.stage)));

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::ArgGroup;
 use management::{ConfigError, Location};
+use queue::StageName;
 
 #[derive(clap::Args, Debug)]
 #[command(group = ArgGroup::new("platform").args(["container", "deployment"]).required(true))]
@@ -19,7 +20,7 @@ pub(crate) struct ScaleArgs {
     pub(crate) max: u64,
     /// Count only the items of this stage [default: all stages]
     #[arg(long, value_name = "STAGE")]
-    pub(crate) stage: Option<String>,
+    pub(crate) stage: Option<StageName>,
     /// Concurrent items per worker (its --jobs)
     #[arg(long, value_name = "N", default_value = "1")]
     pub(crate) slots: NonZeroU64,

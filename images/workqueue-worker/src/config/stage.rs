@@ -45,7 +45,7 @@ pub(super) fn read(name: String, field: &Field<'_>) -> Result<Stage, ConfigError
     field.finish()?;
 
     Ok(Stage {
-        name,
+        name: name.into(),
         needs: keys.needs.0.into_iter().map(need).collect(),
         kind,
         run,
@@ -137,11 +137,11 @@ fn run_of_stage(stage: &Field<'_>, mode: ModeName) -> Result<Option<Run>, Config
 fn need(text: String) -> Need {
     match text.split_once('.') {
         Some((stage, port)) => Need {
-            stage: stage.to_owned(),
+            stage: stage.into(),
             port: Some(port.to_owned()),
         },
         None => Need {
-            stage: text,
+            stage: text.into(),
             port: None,
         },
     }

@@ -37,7 +37,7 @@ pub(crate) fn read(statistics: &Statistics, kept_copies: usize, families: &mut F
     let counters = &statistics.counters;
     let items = status.stages.iter().flat_map(|stage| {
         let sample = |(state, count): (&State, &u64)| {
-            ([stage.name.clone(), state.as_str().to_owned()], *count)
+            ([stage.name.to_string(), state.as_str().to_owned()], *count)
         };
         stage.items.iter().map(sample).collect::<Vec<_>>()
     });
@@ -119,7 +119,7 @@ fn by_stage<T>(
     status
         .stages
         .iter()
-        .map(move |stage| ([stage.name.clone()], value(stage)))
+        .map(move |stage| ([stage.name.to_string()], value(stage)))
 }
 
 /// Number of items of a stage that need a worker now.

@@ -1,4 +1,4 @@
-//! The texts that identify items, submissions and workers. Each kind has a type, so that one cannot be
+//! The texts that identify items, submissions, stages and workers. Each kind has a type, so that one cannot be
 //! passed for another.
 
 use std::borrow::{Borrow, Cow};
@@ -92,6 +92,11 @@ text_id! {
 text_id! {
     /// The name of a submission.
     RunName
+}
+
+text_id! {
+    /// The name of a stage of the pipeline.
+    StageName
 }
 
 text_id! {

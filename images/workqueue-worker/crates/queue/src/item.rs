@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
-use crate::id::{ItemId, RunName, WorkerName};
+use crate::id::{ItemId, RunName, StageName, WorkerName};
 use crate::list::{Element, List};
 
 /// Metadata of an item or a file: names with any JSON values.
@@ -72,7 +72,7 @@ pub struct Item {
     /// Unique id of the item.
     pub id: ItemId,
     /// Name of the stage.
-    pub stage: String,
+    pub stage: StageName,
     /// Name of the submission to which the item belongs.
     pub run: RunName,
     /// Earlier submissions that named the same input while it was unfinished. They count the item
@@ -140,7 +140,7 @@ pub struct Item {
     pub parts: List<Part>,
     /// Names of `split` stages that had no route for a file of this item, one for each such file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub unrouted: Vec<String>,
+    pub unrouted: Vec<StageName>,
     /// Whether the item is an intermediate step of a `join` or `reduce` with `fan`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,

@@ -21,7 +21,7 @@ pub mod records;
 pub mod exact;
 pub mod name;
 
-pub use id::{ItemId, RunName, WorkerName};
+pub use id::{ItemId, RunName, StageName, WorkerName};
 pub use item::{
     Content, Epoch, Failure, File, Item, Meta, Origin, Part, Run, ShapeId, State, Usage, Verdict,
 };

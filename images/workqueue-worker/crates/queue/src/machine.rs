@@ -72,7 +72,7 @@ use self::routing::RoutingNotes;
 use self::stage_record::StageRecord;
 use self::stage_table::StageTable;
 use self::summary::Summary;
-use crate::id::{ItemId, RunName};
+use crate::id::{ItemId, RunName, StageName};
 use crate::item::{Content, Epoch, Failure, File, Group, Item, Part, Run, State, Verdict};
 use crate::pipeline::{Kind, Pipeline, StagePosition};
 use crate::records::{INCOMPLETE, Records};
@@ -108,7 +108,7 @@ pub struct Queue {
     /// Numbers since the start of the process.
     pub counters: Counters,
     /// Wait and run times, with the names of their stages. The caller drains this list into its metrics.
-    pub timings: Vec<(Box<str>, Timing)>,
+    pub timings: Vec<(StageName, Timing)>,
 }
 
 /// How long a part of an attempt took.
@@ -589,10 +589,10 @@ impl Transaction<'_> {
         self.queue
             .stages
             .positions()
-            .find(|&at| self.stage_name(at) == item.stage)
+            .find(|&at| *self.stage_name(at) == item.stage)
     }
 
-    fn stage_name(&self, stage: StagePosition) -> &str {
+    fn stage_name(&self, stage: StagePosition) -> &StageName {
         &self.queue.record(stage).name
     }
 

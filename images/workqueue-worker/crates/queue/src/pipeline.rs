@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub use self::position::StagePosition;
+use crate::id::StageName;
 use crate::item::{Item, Meta};
 use crate::name::hash;
 use crate::notify::Notify;
@@ -43,7 +44,7 @@ pub struct Pipeline {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct Stage {
     /// Name of the stage: letters, digits, `-` and `_`.
-    pub name: String,
+    pub name: StageName,
     /// Stages whose files this stage gets. If empty, it gets submitted files.
     pub needs: Vec<Need>,
     /// What the stage does with the files that it gets.
@@ -84,7 +85,7 @@ pub enum Order {
 #[derive(Clone, Debug, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
 pub struct Need {
     /// Name of the stage that produces the files.
-    pub stage: String,
+    pub stage: StageName,
     /// Only files of this port. Without a port: all files that belong to no port.
     pub port: Option<String>,
 }
@@ -293,9 +294,8 @@ impl Pipeline {
         stage: StagePosition,
         port: Option<&'a str>,
     ) -> impl Iterator<Item = StagePosition> + 'a {
-        let name = self.get(stage).map(|stage| stage.name.as_str());
-        let takes =
-            move |need: &Need| Some(need.stage.as_str()) == name && need.port.as_deref() == port;
+        let name = self.get(stage).map(|stage| &stage.name);
+        let takes = move |need: &Need| Some(&need.stage) == name && need.port.as_deref() == port;
         self.positions()
             .filter(move |&at| self[at].needs.iter().any(takes))
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use parking_lot::Mutex;
 use queue::pipeline::{Pipeline, Retry};
-use queue::{Item, Outcome, State, Status};
+use queue::{Item, Outcome, StageName, State, Status};
 
 use crate::app::foreground::UNFINISHED;
 use crate::display::{Display, gauge};
@@ -30,7 +30,7 @@ pub(super) struct Progress {
 }
 
 struct StageProgress {
-    name: String,
+    name: StageName,
     retry: Retry,
     /// Commands that have succeeded in this call.
     done: AtomicU64,

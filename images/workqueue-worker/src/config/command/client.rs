@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Command;
 use management::help;
-use queue::{Choice, ItemId, RunName};
+use queue::{Choice, ItemId, RunName, StageName};
 
 use super::SubmitArgs;
 use super::output::OutputArgs;
@@ -70,7 +70,7 @@ pub(crate) struct ItemArgs {
     ids: Vec<ItemId>,
     /// Only items of this stage
     #[arg(long, value_name = "STAGE")]
-    stage: Option<String>,
+    stage: Option<StageName>,
     /// Only items of this submission
     #[arg(long, value_name = "RUN")]
     run: Option<RunName>,
@@ -86,7 +86,7 @@ pub(crate) struct StageArgs {
     output: OutputArgs,
     /// Name of a stage [default: all stages]
     #[arg(value_name = "STAGE")]
-    stage: Option<String>,
+    stage: Option<StageName>,
     /// The same as the argument STAGE
     #[arg(
         id = "stage-flag",
@@ -94,7 +94,7 @@ pub(crate) struct StageArgs {
         value_name = "STAGE",
         conflicts_with = "stage"
     )]
-    stage_flag: Option<String>,
+    stage_flag: Option<StageName>,
 }
 
 #[derive(clap::Args, Debug)]
@@ -166,7 +166,7 @@ impl ItemArgs {
 
 impl StageArgs {
     /// The argument, or the value of `--stage`.
-    pub(crate) fn stage(&self) -> Option<String> {
+    pub(crate) fn stage(&self) -> Option<StageName> {
         self.stage.clone().or_else(|| self.stage_flag.clone())
     }
 }

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use queue::StageName;
+
 use super::PRUNE_HELP;
 use super::submit::{FROM_HELP, InputArgs, SubmitArgs};
 use crate::storage::bucket::local_path;
@@ -19,7 +21,7 @@ pub(crate) struct MakeArgs {
     #[arg(long, num_args = 0)]
     again: bool,
     #[arg(long, value_name = "STAGE", conflicts_with = "again", help = FROM_HELP)]
-    from: Option<String>,
+    from: Option<StageName>,
     #[arg(long, conflicts_with = "dry-run", help = PRUNE_HELP, num_args = 0)]
     prune: bool,
     #[command(flatten)]

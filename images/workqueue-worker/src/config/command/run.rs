@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgAction, Command, value_parser};
+use queue::StageName;
 use queue::notify::Target;
 
 use super::{PRUNE_HELP, QUEUE_FLAGS, REDIS_FLAGS, STAGES_HELP, notify_help};
@@ -57,7 +58,7 @@ pub(crate) struct RunArgs {
     pub(crate) rows: RowArgs,
     #[arg(id = "stage", long, value_name = "STAGE", value_delimiter = ',', help = STAGES_HELP)]
     #[arg(conflicts_with = "each", help_heading = None)]
-    pub(super) stages: Vec<String>,
+    pub(super) stages: Vec<StageName>,
 }
 
 /// Puts the image's flags under headings.

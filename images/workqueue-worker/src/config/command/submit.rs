@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use queue::RunName;
 use queue::notify::Target;
+use queue::{RunName, StageName};
 
 use super::output::OutputArgs;
 use super::{PRUNE_HELP, notify_help};
@@ -42,7 +42,7 @@ pub(crate) struct SubmitArgs {
     #[arg(long, conflicts_with_all = ["run", "wait", "again", "from", "rows"], num_args = 0)]
     pub(crate) watch: bool,
     #[arg(long, value_name = "STAGE", conflicts_with = "again", help = FROM_HELP)]
-    pub(crate) from: Option<String>,
+    pub(crate) from: Option<StageName>,
     #[arg(long, requires = "wait", help = PRUNE_HELP, num_args = 0)]
     pub(crate) prune: bool,
     /// Time to wait before the new items can start, such as 10m

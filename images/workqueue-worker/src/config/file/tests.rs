@@ -46,7 +46,7 @@ stages:
     assert!(matches!(&stages[0].kind, Kind::Split(ports) if ports.len() == 2));
     let gif = stages[1].run.as_ref().unwrap();
     assert_eq!(gif.exit_codes[&11], ExitMeaning::Dead);
-    let join = config.pipeline.position("join").unwrap();
+    let join = config.pipeline.position(&"join".into()).unwrap();
     assert_eq!(
         config.pipeline.gathers_after(),
         [vec![join], vec![join], vec![join], vec![]]

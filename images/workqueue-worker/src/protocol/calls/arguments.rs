@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU64;
 
-use queue::{Epoch, File, ItemId, Outcome, Usage};
+use queue::{Epoch, File, ItemId, Outcome, StageName, Usage};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -42,7 +42,7 @@ pub(super) struct Nothing {}
 pub(super) struct Paused {
     /// Name of the stage. Without it, all stages.
     #[serde(default)]
-    pub(super) stage: Option<String>,
+    pub(super) stage: Option<StageName>,
     /// Why the stage is paused. `status` shows it.
     pub(super) reason: String,
 }
@@ -52,7 +52,7 @@ pub(super) struct Paused {
 pub(super) struct Named {
     /// Name of the stage. Without it, all stages.
     #[serde(default)]
-    pub(super) stage: Option<String>,
+    pub(super) stage: Option<StageName>,
 }
 
 #[derive(Deserialize, JsonSchema, Serialize)]

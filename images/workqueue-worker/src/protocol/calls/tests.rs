@@ -27,7 +27,7 @@ fn the_server_reads_each_request_as_the_client_meant_it() {
     for request in [
         Request::List(choice.clone()),
         Request::List(Choice {
-            stage: Some("s".to_owned()),
+            stage: Some("s".into()),
             name: Some("a&b=c".to_owned()),
             limit: Some(7),
             brief: Some(true),
@@ -58,7 +58,7 @@ fn the_server_reads_each_request_as_the_client_meant_it() {
             2
         ]),
         Request::Scale(ScaleQuery {
-            stage: Some("s".to_owned()),
+            stage: Some("s".into()),
             slots: NonZeroU64::MAX,
         }),
     ] {

@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use management::Problem;
 use queue::name::decoded_path;
-use queue::{Content, File, ItemId, ask};
+use queue::{Content, File, ItemId, StageName, ask};
 use serde::Deserialize;
 
 use super::{Api, failed, file_response};
@@ -73,7 +73,11 @@ pub(super) async fn fetch(
 
 /// Returns the real path of a file if it is in the directory to which the stage publishes. Workers report
 /// the paths of results, and a worker must not be able to name any other file of this machine.
-async fn published_file(api: &Api, stage: &str, path: &str) -> Result<Option<PathBuf>, Problem> {
+async fn published_file(
+    api: &Api,
+    stage: &StageName,
+    path: &str,
+) -> Result<Option<PathBuf>, Problem> {
     let reply = api.broker.ask(ask::Pipeline).await;
     let Some(pipeline) = unless_refused(reply).map_err(|error| failed(&error))? else {
         return Ok(None);

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use management::Latency;
-use queue::{Status, Timing};
+use queue::{StageName, Status, Timing};
 
 /// The histograms of each stage that this process has served, by the name of the stage.
 #[derive(Clone, Default)]
-pub(crate) struct Latencies(BTreeMap<String, StageLatencies>);
+pub(crate) struct Latencies(BTreeMap<StageName, StageLatencies>);
 
 #[derive(Clone)]
 struct StageLatencies {
@@ -20,7 +20,7 @@ impl Latencies {
     pub(super) fn record(
         &mut self,
         status: &Status,
-        timings: impl Iterator<Item = (Box<str>, Timing)>,
+        timings: impl Iterator<Item = (StageName, Timing)>,
     ) {
         for stage in &status.stages {
             if !self.0.contains_key(&stage.name) {
@@ -33,7 +33,7 @@ impl Latencies {
         }
 
         for (name, timing) in timings {
-            let Some(stage) = self.0.get(&*name) else {
+            let Some(stage) = self.0.get(&name) else {
                 continue;
             };
             match timing {

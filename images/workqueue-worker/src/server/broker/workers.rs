@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use queue::{Choice, State, WorkerName, ask};
+use queue::{Choice, StageName, State, WorkerName, ask};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::sync::oneshot;
@@ -33,7 +33,7 @@ pub(crate) struct WorkerEntry {
     /// Name of the worker, as its own `ctl status` shows it.
     pub(crate) name: WorkerName,
     /// Number of items that the worker has, for each stage.
-    pub(crate) running: BTreeMap<String, u64>,
+    pub(crate) running: BTreeMap<StageName, u64>,
     /// Number of further items that the worker waits for.
     pub(crate) free: u64,
 }

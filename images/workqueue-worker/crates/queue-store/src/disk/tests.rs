@@ -107,7 +107,7 @@ impl StorageBackend for FaultyDisk {
 
 fn open(disk: &mut Disk) -> Queue {
     let stage = Stage {
-        name: "a".to_owned(),
+        name: "a".into(),
         lease_ms: 1000,
         ..Stage::default()
     };

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use queue::StageName;
 use queue::pipeline::Pipeline;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
@@ -25,7 +26,7 @@ pub(super) struct Settings {
 pub(super) struct LoadedPipeline {
     name: String,
     pub(super) version: String,
-    stages: Vec<String>,
+    stages: Vec<StageName>,
     /// When a process has read the pipeline from its file, by the clock of the Redis server.
     #[serde(rename = "loaded_ms")]
     pub(super) loaded_at: WallMs,
@@ -205,7 +206,7 @@ mod tests {
         let pipeline = LoadedPipeline {
             name: name.to_owned(),
             version: stages.concat(),
-            stages: stages.iter().map(ToString::to_string).collect(),
+            stages: stages.iter().copied().map(StageName::from).collect(),
             loaded_at: WallMs::ZERO,
         };
         let blobs = place("file:///blobs", Some("id"));

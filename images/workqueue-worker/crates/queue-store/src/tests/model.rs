@@ -103,11 +103,11 @@ pub(super) fn pipeline() -> Pipeline {
 
 fn stage(name: &str, needs: &[&str]) -> Stage {
     let need = |stage: &&str| Need {
-        stage: (*stage).to_owned(),
+        stage: (*stage).into(),
         port: None,
     };
     Stage {
-        name: name.to_owned(),
+        name: name.into(),
         needs: needs.iter().map(need).collect(),
         run: Some(Run::default()),
         lease_ms: 30_000,

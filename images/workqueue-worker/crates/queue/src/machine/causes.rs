@@ -96,7 +96,7 @@ impl Transaction<'_> {
             list.counted += causes.count();
             for (cause, group) in &causes.groups {
                 list.causes.push(Cause {
-                    stage: self.stage_name(stage).to_owned(),
+                    stage: self.stage_name(stage).clone(),
                     cause: cause.clone(),
                     items: group.len() as u64,
                     first_at: group.first().map_or(WallMs::ZERO, failed_at),

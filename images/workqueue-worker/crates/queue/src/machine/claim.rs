@@ -208,7 +208,7 @@ impl Transaction<'_> {
             item.worker.clone_from(worker);
             item.started_at = now;
             let wait = Timing::Wait(now.since(item.changed_at));
-            self.queue.timings.push((stage.name.as_str().into(), wait));
+            self.queue.timings.push((stage.name.clone(), wait));
             self.set_state(at, &mut item, State::Leased, now.ticks())?;
             self.queue.lease(at, item.clone(), now);
             return Ok(Some(item));

@@ -70,7 +70,7 @@ impl Transaction<'_> {
             dead: run.dead,
             cancelled: run.cancelled,
             item: item.id.to_string(),
-            stage: item.stage.clone(),
+            stage: item.stage.as_str().to_owned(),
             name,
             cause,
         };

@@ -259,7 +259,7 @@ impl Transaction<'_> {
         if stage.collects_runs() {
             item.place.clear();
             item.root = item.id.clone();
-            item.name.clone_from(&stage.name);
+            stage.name.as_str().clone_into(&mut item.name);
         }
         if stage.collects_runs() && self.run(&id.run())?.is_some_and(|run| run.superseded) {
             // The result would lack inputs, or overwrite a newer one.

@@ -91,7 +91,7 @@ impl Transaction<'_> {
 
         known.outdated = known.outdated.max(u64::from(!rewired.is_empty()));
         for &at in rewired {
-            let stage = self.stage_name(at).to_owned();
+            let stage = self.stage_name(at).clone();
             let knows_stage =
                 |item: &Item| self.queue.shapes.stage(item.created_in, &stage).is_some();
             let reason = if items.iter().any(knows_stage) {

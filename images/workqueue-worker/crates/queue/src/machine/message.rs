@@ -18,7 +18,7 @@ pub use self::overview::{
 pub use self::rerun::{
     Published, PublishedFile, PublishedQuery, StaleResult, Staleness, UnusedEdit,
 };
-use crate::id::{ItemId, RunName, WorkerName};
+use crate::id::{ItemId, RunName, StageName, WorkerName};
 use crate::item::{Epoch, Failure, File, Item, Meta, Run, Usage};
 use crate::name::is_inside;
 use crate::notify::{Event, EventNumber, Notify};
@@ -28,7 +28,7 @@ use crate::pipeline::{Pipeline, Resources};
 #[derive(Clone, Debug)]
 pub struct ScaleQuery {
     /// Name of the stage. Without it, all stages.
-    pub stage: Option<String>,
+    pub stage: Option<StageName>,
     /// How many items each worker processes at the same time.
     pub slots: NonZeroU64,
 }
@@ -38,7 +38,7 @@ pub struct ScaleQuery {
 #[serde(default, deny_unknown_fields)]
 pub struct Pause {
     /// Name of the stage. Without it, all stages.
-    pub stage: Option<String>,
+    pub stage: Option<StageName>,
     /// Why the stage is paused. `status` shows it.
     pub reason: Option<String>,
 }
@@ -302,7 +302,7 @@ pub struct Submitted {
     pub again: Option<Again>,
     /// If the queue knows the item, this stage and those that depend on it run again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub again_from: Option<String>,
+    pub again_from: Option<StageName>,
     /// Any text by which the client recognizes the content. Unless it is empty, it replaces that of a known item.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub fingerprint: String,
@@ -352,7 +352,7 @@ pub struct Claim {
     pub worker: WorkerName,
     /// Stages from which the worker takes items. If empty, all stages.
     #[serde(default)]
-    pub stages: Vec<String>,
+    pub stages: Vec<StageName>,
     /// Version of the pipeline that the worker knows. If the queue has another one, the response is the new
     /// pipeline instead of items. If empty, the versions are not compared.
     #[serde(default)]
@@ -419,7 +419,7 @@ pub enum Outcome {
 
 /// The error message for a request that names an unknown stage. `stages` are those of the pipeline.
 pub(super) fn unknown_stage_message<'a>(
-    name: &str,
+    name: &StageName,
     stages: impl Iterator<Item = &'a str>,
 ) -> String {
     let stages = stages.collect::<Vec<_>>().join(", ");

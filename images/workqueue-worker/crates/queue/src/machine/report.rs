@@ -49,7 +49,7 @@ impl Transaction<'_> {
         // Items that an early version has leased have no start time.
         if item.started_at > WallMs::ZERO && !matches!(report.outcome, Outcome::Released) {
             let run = Timing::Run(self.now.since(item.started_at));
-            self.queue.timings.push((item.stage.as_str().into(), run));
+            self.queue.timings.push((item.stage.clone(), run));
         }
         match report.outcome {
             Outcome::Done(files) => {
@@ -132,7 +132,7 @@ impl Transaction<'_> {
                 for &taker in &takers {
                     let to = &pipeline[taker].name;
                     let way = match (&port, is_alone) {
-                        (None, true) => to.clone(),
+                        (None, true) => to.as_str().to_owned(),
                         (None, false) => format!("{to}:{name}"),
                         // Another port may have a file of the same name.
                         (Some(port), true) => format!("{to}:{port}"),

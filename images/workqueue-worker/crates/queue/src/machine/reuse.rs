@@ -12,6 +12,7 @@ use super::cache::{Contribution, PartCache};
 use super::gather::GroupId;
 use super::report::prefix_below;
 use super::{Item, Part, State, Transaction, key};
+use crate::id::StageName;
 use crate::pipeline::{Kind, OnDead, Pipeline, Scope, StagePosition};
 
 /// An item whose stage has not changed.
@@ -33,7 +34,7 @@ struct Received {
 /// A way from a command to a later stage, with no command, `join` or `reduce` in between.
 struct Route {
     /// Name of the stage that takes the outputs.
-    taker: String,
+    taker: StageName,
     /// What the further stages add to an id.
     suffix: String,
     end: StagePosition,
@@ -106,7 +107,7 @@ impl Transaction<'_> {
     ) -> Result<Received> {
         let mut received = Received::default();
         let has_run = self.run(&root.run)?.is_some();
-        let scope_in = |shape, name: &str| self.queue.shapes.stage(shape, name)?.scope;
+        let scope_in = |shape, name: &StageName| self.queue.shapes.stage(shape, name)?.scope;
         for item in family {
             let is_result_of_join = !item.parts.is_empty()
                 || scope_in(item.created_in, &item.stage) == Some(Scope::Root);
@@ -213,7 +214,7 @@ impl Route {
     /// Whether a delivery came this way from the item whose followers have this prefix.
     fn has_led_to(&self, delivery: &Contribution, prefix: &str) -> bool {
         let file = (delivery.part.id.strip_prefix(prefix))
-            .and_then(|rest| rest.strip_prefix(&self.taker))
+            .and_then(|rest| rest.strip_prefix(self.taker.as_str()))
             .and_then(|rest| rest.strip_suffix(&self.suffix));
         delivery.stage == self.end && file.is_some_and(|it| it.is_empty() || it.starts_with(':'))
     }

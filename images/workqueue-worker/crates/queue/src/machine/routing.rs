@@ -1,9 +1,11 @@
 //! Notes the files that reach no stage while the outputs of one item are passed on.
 
+use crate::id::StageName;
+
 /// The notes about the item that is being passed on.
 #[derive(Default)]
 pub(super) struct RoutingNotes {
-    unrouted: Vec<String>,
+    unrouted: Vec<StageName>,
     has_dropped_file: bool,
 }
 
@@ -14,12 +16,12 @@ impl RoutingNotes {
     }
 
     /// Notes that the `split` stage with this name had no route for a file.
-    pub(super) fn note_unrouted(&mut self, stage: String) {
+    pub(super) fn note_unrouted(&mut self, stage: StageName) {
         self.unrouted.push(stage);
     }
 
     /// The name of the stage for each file without a route.
-    pub(super) fn take_unrouted(&mut self) -> Vec<String> {
+    pub(super) fn take_unrouted(&mut self) -> Vec<StageName> {
         std::mem::take(&mut self.unrouted)
     }
 

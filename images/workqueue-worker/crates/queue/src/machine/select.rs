@@ -11,7 +11,7 @@ use super::{
     Changed, Choice, Content, File, Item, NamedRun, Page, Pause, Reply, RunList, State,
     Transaction, key,
 };
-use crate::id::{ItemId, RunName};
+use crate::id::{ItemId, RunName, StageName};
 use crate::pipeline::{OnDead, StagePosition};
 use crate::records::key_after;
 
@@ -27,12 +27,9 @@ const PAGE_RECORDS: usize = 500;
 impl Choice {
     /// Whether an item fulfils all conditions.
     fn includes(&self, item: &Item) -> bool {
-        let is_equal = |wanted: &Option<String>, value: &str| {
-            wanted.as_deref().is_none_or(|wanted| wanted == value)
-        };
         let error = self.error.as_deref();
         self.state.is_none_or(|state| state == item.state)
-            && is_equal(&self.stage, &item.stage)
+            && self.stage.as_ref().is_none_or(|stage| *stage == item.stage)
             && self.run.as_ref().is_none_or(|run| item.belongs_to(run))
             && error.is_none_or(|text| has_error(item, text))
             && self.name.as_deref().is_none_or(|text| has_name(item, text))
@@ -65,17 +62,17 @@ impl Transaction<'_> {
     }
 
     /// Whether a stage is in the pipeline, or was removed from it and still has stored items.
-    pub(super) fn knows_stage(&self, name: &str) -> bool {
+    pub(super) fn knows_stage(&self, name: &StageName) -> bool {
         self.queue.pipeline.position(name).is_some()
             || self
                 .queue
                 .summary
                 .stages()
-                .any(|(_, record)| record.name == name && record.has_items())
+                .any(|(_, record)| record.name == *name && record.has_items())
     }
 
     /// The error message for an unknown stage.
-    pub(super) fn unknown_stage(&self, name: &str) -> String {
+    pub(super) fn unknown_stage(&self, name: &StageName) -> String {
         let stages = self.queue.pipeline.stages.iter();
         unknown_stage_message(name, stages.map(|stage| stage.name.as_str()))
     }

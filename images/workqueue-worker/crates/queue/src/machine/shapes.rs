@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 
 use super::{Item, Queue, State, Transaction, key, read, write};
+use crate::id::StageName;
 use crate::item::ShapeId;
 use crate::pipeline::shape::{Shape, StageShape};
 use crate::pipeline::{Kind, OnDead, Pipeline, Scope, StagePosition};
@@ -63,7 +64,7 @@ impl Shapes {
         self.all.len() > 1
     }
 
-    pub(super) fn stage(&self, shape: ShapeId, name: &str) -> Option<&StageShape> {
+    pub(super) fn stage(&self, shape: ShapeId, name: &StageName) -> Option<&StageShape> {
         self.all.get(shape.0 as usize)?.get(name)
     }
 
@@ -71,7 +72,7 @@ impl Shapes {
     pub(super) fn keeps<'a, T: PartialEq>(
         &'a self,
         shape: ShapeId,
-        name: &str,
+        name: &StageName,
         property: impl Fn(&'a StageShape) -> T,
     ) -> bool {
         self.stage(shape, name)

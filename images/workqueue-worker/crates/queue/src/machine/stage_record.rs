@@ -7,12 +7,13 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use timestamps::WallMs;
 
+use crate::id::StageName;
 use crate::item::{Item, State};
 
 /// Counters and clocks of a stage.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub(super) struct StageRecord {
-    pub(super) name: String,
+    pub(super) name: StageName,
     /// The clock of fair queueing: the `turn` of the item that was started last.
     pub(super) turn: u64,
     /// Why the stage is paused.
@@ -37,9 +38,9 @@ pub(super) struct StageRecord {
 }
 
 impl StageRecord {
-    pub(super) fn new(name: &str) -> Self {
+    pub(super) fn new(name: &StageName) -> Self {
         Self {
-            name: name.to_owned(),
+            name: name.clone(),
             ..Self::default()
         }
     }

@@ -3,6 +3,7 @@
 use anyhow::Result;
 
 use super::key::StageNumber;
+use crate::id::StageName;
 use crate::pipeline::{Pipeline, StagePosition};
 
 /// Has the stages of the pipeline at their positions, and after them the removed stages that still have items.
@@ -17,7 +18,7 @@ struct Row {
 impl StageTable {
     pub(super) fn new(
         pipeline: &Pipeline,
-        mut number_of: impl FnMut(&str) -> Result<StageNumber>,
+        mut number_of: impl FnMut(&StageName) -> Result<StageNumber>,
     ) -> Result<Self> {
         let derived = std::iter::zip(pipeline.gathers_after(), pipeline.stage_versions());
         let mut rows = Vec::new();

@@ -8,6 +8,7 @@ use timestamps::WallMs;
 
 use super::key::StageNumber;
 use super::stage_record::StageRecord;
+use crate::id::StageName;
 use crate::item::{Epoch, ShapeId};
 use crate::notify::EventNumber;
 
@@ -112,8 +113,8 @@ impl Summary {
     }
 
     /// The number of a stage in the records. A new stage gets the next one.
-    pub(super) fn number_of(&mut self, name: &str) -> Result<StageNumber> {
-        let known = self.stages.iter().position(|record| record.name == name);
+    pub(super) fn number_of(&mut self, name: &StageName) -> Result<StageNumber> {
+        let known = self.stages.iter().position(|record| record.name == *name);
         let number = known.unwrap_or(self.stages.len());
         if known.is_none() {
             self.stages.push(StageRecord::new(name));
@@ -140,8 +141,8 @@ impl Summary {
     }
 
     /// Stops counting a file that no route of the stage with this name has taken.
-    pub(super) fn forget_unrouted(&mut self, name: &str) {
-        if let Some(record) = self.stages.iter_mut().find(|record| record.name == name) {
+    pub(super) fn forget_unrouted(&mut self, name: &StageName) {
+        if let Some(record) = self.stages.iter_mut().find(|record| record.name == *name) {
             record.unrouted = record.unrouted.saturating_sub(1);
         }
     }

@@ -23,12 +23,12 @@ pub(super) fn stage(name: &str, needs: &[&str]) -> Stage {
             .split_once('.')
             .map_or((*text, None), |(it, port)| (it, Some(port)));
         Need {
-            stage: stage.to_owned(),
+            stage: stage.into(),
             port: port.map(str::to_owned),
         }
     };
     Stage {
-        name: name.to_owned(),
+        name: name.into(),
         needs: needs.iter().map(need).collect(),
         run: Some(Command::default()),
         lease_ms: 30_000,
@@ -663,7 +663,7 @@ fn a_removed_stage_is_known_only_if_it_has_stored_items() {
     bench.queue = Queue::open(&mut bench.records, pipeline, bench.now).unwrap();
 
     let choice = |stage: &str| Choice {
-        stage: Some(stage.to_owned()),
+        stage: Some(stage.into()),
         ..Choice::default()
     };
     for request in [Request::Requeue, Request::Cancel] {

@@ -5,6 +5,7 @@ use std::ops::Index;
 use serde::{Deserialize, Serialize};
 
 use super::{Pipeline, Stage};
+use crate::id::StageName;
 
 /// Identifies a stage within one version of a pipeline. Files flow from lower positions to higher ones.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
@@ -29,8 +30,8 @@ impl StagePosition {
 impl Pipeline {
     /// Position of the stage with this name.
     #[must_use]
-    pub fn position(&self, name: &str) -> Option<StagePosition> {
-        self.positions().find(|&at| self[at].name == name)
+    pub fn position(&self, name: &StageName) -> Option<StagePosition> {
+        self.positions().find(|&at| self[at].name == *name)
     }
 
     /// The stage at a position. `None` for a stage that was removed.

@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Kind, OnDead, Pipeline, Run, Scope, Stage, StagePosition};
+use crate::id::StageName;
 use crate::name::hash;
 
 /// The stages of a pipeline, by name.
-pub(crate) type Shape = BTreeMap<String, StageShape>;
+pub(crate) type Shape = BTreeMap<StageName, StageShape>;
 
 /// The place of a stage in its pipeline.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -22,7 +23,7 @@ pub(crate) struct StageShape {
     pub scope: Option<Scope>,
     pub on_dead: Option<OnDead>,
     /// Names of the `join` and `reduce` stages after it.
-    pub gathers: Vec<String>,
+    pub gathers: Vec<StageName>,
 }
 
 impl Pipeline {
@@ -80,14 +81,14 @@ impl Pipeline {
 
     /// Names of the `join` and `reduce` stages that wait for a dead-lettered item of this stage.
     #[must_use]
-    pub fn stages_waiting_for(&self, stage: &str) -> Vec<&str> {
+    pub fn stages_waiting_for(&self, stage: &StageName) -> Vec<&StageName> {
         self.position(stage)
             .map(|at| self.stages_from(at))
             .into_iter()
             .flatten()
             .skip(1)
             .filter(|&at| self[at].waits_for_dead())
-            .map(|at| self[at].name.as_str())
+            .map(|at| &self[at].name)
             .collect()
     }
 }

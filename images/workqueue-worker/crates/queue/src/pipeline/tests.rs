@@ -20,11 +20,11 @@ fn patterns_match_whole_texts() {
 #[test]
 fn the_version_of_a_stage_depends_on_its_command_and_on_where_its_results_go() {
     let stage = |name: &str, needs: &[&str], program: &str| Stage {
-        name: name.to_owned(),
+        name: name.into(),
         needs: needs
             .iter()
             .map(|stage| Need {
-                stage: (*stage).to_owned(),
+                stage: (*stage).into(),
                 port: None,
             })
             .collect(),

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::id::{ItemId, RunName};
+use crate::id::{ItemId, RunName, StageName};
 use crate::item::State;
 
 /// Chooses items. An item must fulfil all given conditions.
@@ -13,7 +13,7 @@ pub struct Choice {
     /// Ids of items.
     pub ids: Vec<ItemId>,
     /// Name of a stage.
-    pub stage: Option<String>,
+    pub stage: Option<StageName>,
     /// Name of a submission.
     pub run: Option<RunName>,
     /// State of the items.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
 use super::{ScaleQuery, unknown_stage_message};
-use crate::id::RunName;
+use crate::id::{RunName, StageName};
 use crate::item::{Run, State, is_default};
 
 /// What a user can do about a `join` or `reduce` that waits for dead-lettered items.
@@ -30,7 +30,7 @@ pub struct CauseList {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct Cause {
     /// Name of the stage.
-    pub stage: String,
+    pub stage: StageName,
     /// Reason of the last failed attempt, with the last line that the command printed. `…` stands for
     /// parts that differ between items, such as file names.
     pub cause: String,
@@ -79,7 +79,7 @@ pub struct Status {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct StageStatus {
     /// Name of the stage.
-    pub name: String,
+    pub name: StageName,
     /// Why the stage is paused. Without a value, it is not.
     pub paused: Option<String>,
     /// Number of items in each state.
@@ -137,9 +137,9 @@ impl Status {
     /// # Errors
     /// There is no such stage. The error is a message for the user.
     pub fn scale(&self, query: &ScaleQuery) -> Result<Scale> {
-        let name = query.stage.as_deref();
+        let name = query.stage.as_ref();
         if let Some(name) = name
-            && !self.stages.iter().any(|stage| stage.name == name)
+            && !self.stages.iter().any(|stage| stage.name == *name)
         {
             let stages = self.stages.iter().map(|stage| stage.name.as_str());
             bail!(unknown_stage_message(name, stages));
@@ -147,7 +147,7 @@ impl Status {
 
         let mut scale = Scale::default();
         for stage in &self.stages {
-            if name.is_some_and(|name| name != stage.name) {
+            if name.is_some_and(|name| *name != stage.name) {
                 continue;
             }
             scale.inflight += stage.count(State::Leased);

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
-use crate::id::ItemId;
+use crate::id::{ItemId, StageName};
 
 /// An edit of the configuration file that the queue does not use.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
@@ -19,7 +19,7 @@ pub struct UnusedEdit {
 #[derive(Clone, Debug, Deserialize, Eq, JsonSchema, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct StaleResult {
     /// Name of the stage.
-    pub stage: String,
+    pub stage: StageName,
     /// Why the result is not valid.
     pub reason: Staleness,
 }

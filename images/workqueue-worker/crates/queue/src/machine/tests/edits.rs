@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::*;
+use crate::id::StageName;
 use crate::name::hash;
 
 /// A queue with a worker whose outputs are a function of its stage and its inputs.
@@ -11,7 +12,7 @@ pub(super) struct Project {
     /// The published files by their paths.
     pub(super) disk: BTreeMap<String, String>,
     /// The stage whose command fails, except for the input `a`.
-    pub(super) failing: Option<String>,
+    pub(super) failing: Option<StageName>,
     calls: usize,
 }
 
@@ -102,7 +103,7 @@ impl Project {
             };
             let item = Submitted {
                 version: Some(version),
-                again_from: from.map(str::to_owned),
+                again_from: from.map(StageName::from),
                 files: vec![File {
                     size: hash(id),
                     content: Content::Text((*id).to_owned()),
@@ -190,7 +191,7 @@ impl Project {
     }
 
     /// Runs at most `limit` commands, and returns the sorted names of their stages.
-    pub(super) fn work(&mut self, limit: usize) -> Vec<String> {
+    pub(super) fn work(&mut self, limit: usize) -> Vec<StageName> {
         let mut stages = Vec::new();
         while stages.len() < limit
             && let Some((item, stage)) = self.claim()
@@ -203,7 +204,7 @@ impl Project {
         stages
     }
 
-    pub(super) fn call(&mut self, ids: &[&str], from: Option<&str>) -> Vec<String> {
+    pub(super) fn call(&mut self, ids: &[&str], from: Option<&str>) -> Vec<StageName> {
         self.submit(ids, from);
         self.work(usize::MAX)
     }
@@ -352,7 +353,7 @@ fn a_requeued_part_is_joined_with_the_output_of_the_first_stage() {
 
 fn blocked_project() -> Project {
     let mut project = Project::new(&report());
-    project.failing = Some("count".to_owned());
+    project.failing = Some("count".into());
     project.call(&["a", "b"], None);
     assert_eq!(project.ask(ask::Status).stages[3].blocked_by, 1);
     project

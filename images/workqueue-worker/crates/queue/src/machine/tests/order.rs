@@ -124,7 +124,7 @@ fn rate_limit_pause_delay_and_ttl_are_respected() {
     }));
     assert_eq!(bench.claim(9), []);
     bench.ask(Request::Pause(Pause {
-        stage: Some("a".to_owned()),
+        stage: Some("a".into()),
         reason: None,
     }));
     assert_eq!(bench.claim(9).len(), 1);

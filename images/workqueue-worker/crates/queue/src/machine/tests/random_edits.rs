@@ -17,7 +17,7 @@ fn edit(stages: &mut Vec<Stage>, rng: &mut Rng) {
     match (rng.below(9), unused) {
         (0 | 1, Some(new)) => stages.insert(at + 1, step(new, &[&name])),
         (2, Some(new)) => {
-            new.clone_into(&mut stages[at].name);
+            stages[at].name = new.into();
             if let Some(run) = &mut stages[at].run {
                 run.publish = Some(new.to_owned());
             }
@@ -25,7 +25,7 @@ fn edit(stages: &mut Vec<Stage>, rng: &mut Rng) {
                 .iter_mut()
                 .flat_map(|it| &mut it.needs)
                 .filter(|it| it.stage == name)
-                .for_each(|it| new.clone_into(&mut it.stage));
+                .for_each(|it| it.stage = new.into());
         }
         (3, _) if stages.len() > 1 => {
             stages.remove(at);
