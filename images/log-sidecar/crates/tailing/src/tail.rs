@@ -21,6 +21,7 @@
 mod buffer;
 mod copies;
 mod descriptors;
+mod erased;
 mod identify;
 mod identity;
 mod ignored;

@@ -17,7 +17,7 @@ use super::names::file_name;
 use super::opening::read_opening;
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Slot, Tail, is_random};
-use crate::disk::{Disk, File, Found, Inode, Stat, Window};
+use crate::disk::{Disk, File, Found, Inode, Stat, WINDOW_BYTES, Window};
 use crate::generation::{Generation, GenerationId, Phase, escaped};
 use crate::period::Period;
 use crate::prefix::Prefix;
@@ -35,6 +35,8 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_hours(1);
 enum Identity {
     /// A new log.
     New,
+    /// A new log, unless the next search finds its original.
+    ProbablyNew,
     /// The file in which this log continues.
     Continues(Slot),
     /// A copy of the file of this log. Nothing of it is saved while the log has its file.
@@ -108,6 +110,7 @@ impl<D: Disk> Tail<D> {
                 return;
             }
         };
+        self.account_for_erased(&mut unidentified, &file, now);
         if stat.size != unidentified.stat.size {
             unidentified.since = now.monotonic;
             unidentified.is_proven_copy = false;
@@ -123,7 +126,7 @@ impl<D: Disk> Tail<D> {
             Identity::New if !self.scans.is_current() => {
                 // The file may be a copy of a log whose own file has just vanished. The next search will show that.
                 self.scans.request();
-                Identity::Unknown
+                Identity::ProbablyNew
             }
             Identity::New if self.was_found_old(&unidentified, now) => {
                 self.ignored.insert(inode, Ignored::Compared);
@@ -159,7 +162,12 @@ impl<D: Disk> Tail<D> {
                     ended.scans = scans;
                 }
             }
-            Identity::CopyOf(_) | Identity::Unknown => {
+            Identity::ProbablyNew if !stat.is_compressed => {
+                let head = file.window(stat.size.min(WINDOW_BYTES));
+                unidentified.unclaimed_head = head.ok().flatten();
+                self.unidentified_files.insert(inode, unidentified);
+            }
+            Identity::CopyOf(_) | Identity::ProbablyNew | Identity::Unknown => {
                 self.unidentified_files.insert(inode, unidentified);
             }
         }
@@ -262,7 +270,10 @@ impl<D: Disk> Tail<D> {
                 unidentified.copy_of = Some((original, stat.size));
                 return Identity::CopyOf(original);
             }
-            Identity::Unknown if may_wait => return Identity::Unknown,
+            Identity::ProbablyNew if may_wait && slot_with_same_head.is_none() => {
+                return Identity::ProbablyNew;
+            }
+            Identity::ProbablyNew | Identity::Unknown if may_wait => return Identity::Unknown,
             _ => {}
         }
         // A log that matches only by its first bytes has nothing saved, so a wrong match does no harm.
@@ -341,7 +352,12 @@ impl<D: Disk> Tail<D> {
             }
             let Some(log_file) = self.borrow_file(log) else {
                 // The closed file was moved or deleted. The next search will show that.
-                return Identity::Unknown;
+                let has_head = generation.head.end <= stat.size;
+                return if has_head {
+                    Identity::Unknown
+                } else {
+                    Identity::ProbablyNew
+                };
             };
             let log_file = log_file.as_ref();
             if edge.is_in(log_file).unwrap_or(false) {
@@ -427,7 +443,6 @@ impl<D: Disk> Tail<D> {
         sequence: Option<u32>,
         now: Now,
     ) -> Slot {
-        let empty_window = Window::nothing();
         let inode = found.stat.inode;
         let sequence = sequence.unwrap_or_else(|| self.sequences.next(&found.stream));
         let sequence = self.order_before_original(&found, sequence, now);
@@ -436,6 +451,33 @@ impl<D: Disk> Tail<D> {
             self.incidents.report(Incident::SavedAgain, &found.path);
         }
 
+        let written_at: WallMs = found.stat.modified_at.convert();
+        let generation = self.first_generation(found, sequence, now);
+        debug!(
+            target: LOG_TARGET,
+            path = %generation.path.display(),
+            folder = generation.dir(),
+            "found a new log"
+        );
+        let state = State::Followed(Followed::new(Some(file), 0, Window::nothing()));
+        let slot = self.add(generation, state, now);
+        if let Some(followed) = self
+            .logs
+            .get_mut(&slot)
+            .and_then(|log| log.state.followed_mut())
+        {
+            // Lines that were written long ago are due at once.
+            let age = now.wall.since(written_at);
+            followed.looked_at = now.monotonic - age.min(self.policy.age);
+        }
+        self.owners.claim(inode, slot);
+        self.write(slot);
+        slot
+    }
+
+    /// The record of a log that begins with the first byte of this file.
+    pub(super) fn first_generation(&mut self, found: Found, sequence: u32, now: Now) -> Generation {
+        let inode = found.stat.inode;
         let Period { day, hour } = Period::at(now.wall);
         let mut generation = Generation {
             id: GenerationId {
@@ -456,8 +498,8 @@ impl<D: Disk> Tail<D> {
             start: 0,
             saved: 0,
             seen: 0,
-            head: empty_window,
-            tail: empty_window,
+            head: Window::nothing(),
+            tail: Window::nothing(),
             content: Some(Prefix::default()),
             modified_at: WallNs::ZERO,
             closed_at: None,
@@ -470,27 +512,7 @@ impl<D: Disk> Tail<D> {
             phase: Phase::Open,
         };
         generation.id.round = self.next_round(&generation, now);
-        debug!(
-            target: LOG_TARGET,
-            path = %generation.path.display(),
-            folder = generation.dir(),
-            "found a new log"
-        );
-        let state = State::Followed(Followed::new(Some(file), 0, empty_window));
-        let slot = self.add(generation, state, now);
-        if let Some(followed) = self
-            .logs
-            .get_mut(&slot)
-            .and_then(|log| log.state.followed_mut())
-        {
-            // Lines that were written long ago are due at once.
-            let written_at: WallMs = found.stat.modified_at.convert();
-            let age = now.wall.since(written_at);
-            followed.looked_at = now.monotonic - age.min(self.policy.age);
-        }
-        self.owners.claim(inode, slot);
-        self.write(slot);
-        slot
+        generation
     }
 }
 

@@ -6,7 +6,7 @@ use timestamps::MonotonicMs;
 
 use super::tickets::Ticket;
 use super::{Now, Slot};
-use crate::disk::{File, Found, Stat, Writers};
+use crate::disk::{File, Found, Stat, Window, Writers};
 
 /// A file that belongs to no log yet.
 pub(super) struct UnidentifiedFile<F> {
@@ -27,6 +27,8 @@ pub(super) struct UnidentifiedFile<F> {
     pub(super) copy_of: Option<(Slot, u64)>,
     /// Whether more than its bytes shows that the file is a copy; see `copies`.
     pub(super) is_proven_copy: bool,
+    /// The first window of the file at the last check, if no log seemed to have its content; see `erased`.
+    pub(super) unclaimed_head: Option<Window>,
 }
 
 impl<F> UnidentifiedFile<F> {
@@ -42,6 +44,7 @@ impl<F> UnidentifiedFile<F> {
             looked_at: MonotonicMs::ZERO,
             copy_of: None,
             is_proven_copy: false,
+            unclaimed_head: None,
         }
     }
 

@@ -134,3 +134,36 @@ fn lines_are_saved_once_and_in_order_whenever_the_log_is_emptied() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
+
+/// A look sees the first line of a file, which is emptied before a search can confirm that it is a new log.
+fn empty_before_identification(copy: Option<&str>) -> (String, u64) {
+    let files = Files::default();
+    let store = Objects::default();
+    let mut tail = tail(&files, None);
+    prepare(Known::AsEmptyFile, &files, &mut tail, &store);
+    let old_lines = OLD_LINE.repeat(40);
+    files.write("a.log", &old_lines, 30_000);
+    tail.look(at(31));
+
+    if let Some(copy) = copy {
+        files.write(copy, &old_lines, 31_100);
+    }
+    truncate(&files);
+    files.write("a.log", &NEW_LINE.repeat(40), 31_200);
+    (32..60).for_each(|second| save(&mut tail, &store, at(second)));
+    (restored(&store), tail.lost(Cause::Overwritten))
+}
+
+#[test]
+fn the_copy_of_an_unidentified_file_is_saved_under_any_name() {
+    for copy in [UNNAMED, "a.log.1"] {
+        let expected = OLD_LINE.repeat(40) + &NEW_LINE.repeat(40);
+        assert_eq!(empty_before_identification(Some(copy)), (expected, 0));
+    }
+}
+
+#[test]
+fn erased_lines_of_an_unidentified_file_count_as_lost() {
+    let expected = (NEW_LINE.repeat(40), 40 * OLD_LINE.len() as u64);
+    assert_eq!(empty_before_identification(None), expected);
+}
