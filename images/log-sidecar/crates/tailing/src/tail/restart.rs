@@ -111,12 +111,15 @@ impl<D: Disk> Tail<D> {
         self.number_after(&found);
         self.reconsider_ignored();
 
-        let begun_ids: BTreeSet<_> = self
-            .logs
-            .values()
-            .filter(|log| log.generation.is_begun())
-            .map(|log| key(&log.generation))
-            .collect();
+        // A log that has a successor in the journal has ended, even if the store has nothing of that successor yet.
+        let mut begun_ids = BTreeSet::new();
+        for Log { generation, .. } in self.logs.values() {
+            if generation.is_begun() {
+                begun_ids.insert(key(generation));
+                let predecessor = generation.follows.as_deref();
+                begun_ids.extend(predecessor.map(|id| (Arc::clone(&generation.stream), *id)));
+            }
+        }
         let mut adopted = Vec::new();
         for generation in found.generations.into_values() {
             let has_begun_owner = self
