@@ -43,6 +43,13 @@ pub(super) struct Search<'a, 'e, R, F> {
     pub(super) is_incomplete: bool,
 }
 
+/// A generation and its successors in the same file.
+struct Chain {
+    keys: Vec<GenerationKey>,
+    /// Whether later rounds of the file were not checked.
+    may_go_on: bool,
+}
+
 impl<R: Reader, F: File> Search<'_, '_, R, F> {
     /// Searches among the generations whose ids name the file. If none matches, lists the directories that
     /// [`Search::as_copy`] needs.
@@ -257,20 +264,19 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
             may_be_copy(&name, path, &stat)
                 && (is_emptied || may_take_over(&name, path, &stat, false))
         };
-        for (later_count, key) in self.with_successors(key).await?.iter().rev().enumerate() {
+        let chain = self.with_successors(key).await?;
+        for (later_count, key) in chain.keys.iter().rev().enumerate() {
             if let Some(common) = self.compare(key, &is_related).await? {
                 // The later generations did not match as a whole, but may have the rest of the file.
-                self.is_incomplete |= later_count > 0 && self.has_byte(common.end);
+                self.is_incomplete |=
+                    (later_count > 0 || chain.may_go_on) && self.has_byte(common.end);
                 return Ok(Some(common));
             }
         }
         Ok(None)
     }
 
-    async fn with_successors(
-        &mut self,
-        first: &GenerationKey,
-    ) -> Result<Vec<GenerationKey>, Failure> {
+    async fn with_successors(&mut self, first: &GenerationKey) -> Result<Chain, Failure> {
         let later: Vec<_> = self
             .catalog
             .of_file((first.1.file, first.1.born_at))
@@ -292,12 +298,18 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
                 log.push(key);
                 rounds_between = 0;
             } else if rounds_between == ROUNDS_BETWEEN_MAX {
-                break;
+                return Ok(Chain {
+                    keys: log,
+                    may_go_on: true,
+                });
             } else {
                 rounds_between += 1;
             }
         }
-        Ok(log)
+        Ok(Chain {
+            keys: log,
+            may_go_on: false,
+        })
     }
 
     /// Compares the file with a generation and its predecessors, and claims them if they match.
