@@ -437,12 +437,16 @@ fn seeds_that_found_duplicates_pass() {
         (534, Some(Extra::OldArchive)),
         (660, Some(Extra::OldArchive)),
         (575, Some(Extra::Dates)),
+        (1_116, Some(Extra::OldArchive)),
         (1_141, Some(Extra::Outage)),
+        (2_336, Some(Extra::OldArchive)),
         (2_590, Some(Extra::OldArchive)),
         (2_820, Some(Extra::Outage)),
         (3_038, Some(Extra::Logrotate)),
         (8_236, Some(Extra::OldArchive)),
+        (9_562, Some(Extra::OldArchive)),
         (9_905, Some(Extra::OldArchive)),
+        (13_995, Some(Extra::OldArchive)),
     ] {
         play(seed, life_of(seed, extra), None, false);
     }
@@ -457,6 +461,13 @@ fn a_drain_waits_for_the_comparison_of_a_rotated_copy() {
 #[test]
 fn a_deleted_copy_that_holds_the_only_descriptor_gets_its_original() {
     let seed = 163;
+    let life = life_of(seed, Some(Extra::FewDescriptors));
+    play(seed, life, None, false);
+}
+
+#[test]
+fn a_copy_never_waits_for_a_file_that_needs_its_descriptor() {
+    let seed = 100;
     let life = life_of(seed, Some(Extra::FewDescriptors));
     play(seed, life, None, false);
 }

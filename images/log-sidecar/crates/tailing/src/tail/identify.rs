@@ -244,6 +244,9 @@ impl<D: Disk> Tail<D> {
                 Verdict::Yes if log.is_known_by_head(stat.size) => {
                     slot_with_same_head = Some(*slot)
                 }
+                Verdict::Yes if self.may_find_own_file(log, &unidentified.found) => {
+                    is_comparing = true
+                }
                 Verdict::Yes => return Identity::Continues(*slot),
                 Verdict::Later => {
                     is_comparing = true;
@@ -280,6 +283,19 @@ impl<D: Disk> Tail<D> {
         slot_with_same_head.map_or(Identity::New, Identity::Continues)
     }
 
+    /// Whether a copy must wait, because a file with the number of the missing log is still undecided. If the copy took
+    /// over first, the log's own file would be saved again. On a restored volume, paths say more than numbers.
+    fn may_find_own_file(&self, log: &Log<D::File>, copy: &Found) -> bool {
+        let is_undecided = |own: &UnidentifiedFile<D::File>| {
+            // The copy may hold the descriptor for which the other file waits.
+            own.unsaved() > 0 && !own.stat.is_compressed && own.ticket.is_none()
+        };
+        let own = self.unidentified_files.get(&log.generation.inode);
+        matches!(log.state, State::Missing(_))
+            && copy.path != log.generation.path
+            && (own.is_some_and(is_undecided) || self.scans.will_check(log.generation.inode))
+    }
+
     /// Decides about a file that was found to be a copy before.
     fn identify_copy(
         &self,
@@ -302,7 +318,9 @@ impl<D: Disk> Tail<D> {
             State::Deleted(..) => {
                 self.is_quiet_for_long(log, now) && !self.must_hold(log, true, now)
             }
-            State::Missing(_) | State::Replaced(_) => true,
+            State::Missing(_) | State::Replaced(_) => {
+                !self.may_find_own_file(log, &unidentified.found)
+            }
             State::Excluded | State::Succeeded => return None,
         };
         if !is_replaced {

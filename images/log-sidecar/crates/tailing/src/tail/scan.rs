@@ -98,6 +98,7 @@ impl<D: Disk> Tail<D> {
         self.ignore(old_files, now);
         self.check_unidentified(now);
         for (found, sequence) in new_files {
+            self.scans.note_checked(found.stat.inode);
             self.add_unidentified(found, sequence, now);
         }
         let are_moving = self.scans.end_identifying(earlier_request);
@@ -174,6 +175,7 @@ impl<D: Disk> Tail<D> {
             if followed.file().is_none() && inode.born_at == WallNs::ZERO {
                 // Another file may have got the number, so the content must decide.
                 self.release(slot, Event::Vanished, now);
+                self.scans.note_renamed(inode);
                 return false;
             }
             if let Some(log) = self.logs.get_mut(&slot) {

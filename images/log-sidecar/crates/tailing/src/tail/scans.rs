@@ -1,5 +1,9 @@
 //! Records the progress of the scans for files.
 
+use std::collections::BTreeSet;
+
+use crate::disk::Inode;
+
 /// A number of finished scans, from which later ones are counted.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct ScanCount(u64);
@@ -10,6 +14,8 @@ pub(super) struct Scans {
     is_requested: bool,
     is_incomplete: bool,
     is_current: bool,
+    /// Closed files that the running scan has found under another name, and has yet to check.
+    renamed: BTreeSet<Inode>,
 }
 
 /// Whether a scan was requested before [`Scans::begin_identifying`].
@@ -35,6 +41,7 @@ impl Scans {
             is_requested: true,
             is_incomplete: false,
             is_current: false,
+            renamed: BTreeSet::new(),
         }
     }
 
@@ -84,6 +91,19 @@ impl Scans {
         std::mem::replace(&mut self.is_current, is_current)
     }
 
+    pub(super) fn note_renamed(&mut self, inode: Inode) {
+        self.renamed.insert(inode);
+    }
+
+    pub(super) fn note_checked(&mut self, inode: Inode) {
+        self.renamed.remove(&inode);
+    }
+
+    /// Whether the running scan has yet to check this renamed file.
+    pub(super) fn will_check(&self, inode: Inode) -> bool {
+        self.renamed.contains(&inode)
+    }
+
     pub(super) fn begin(&mut self) {
         self.is_requested = false;
     }
@@ -98,6 +118,7 @@ impl Scans {
     pub(super) fn end_identifying(&mut self, earlier: EarlierRequest) -> bool {
         self.is_current = false;
         self.is_incomplete = false;
+        self.renamed.clear();
         std::mem::replace(&mut self.is_requested, earlier.0)
     }
 
