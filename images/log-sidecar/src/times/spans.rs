@@ -4,6 +4,7 @@
 //! as saving it, so a line is only parsed if it may name a minute that no earlier line has named.
 
 mod candidate;
+mod template;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use super::stamp::stamps;
 use super::{JOURNAL_ENTRY, LineTimes, TimeFormat, json, position};
 use crate::container;
 use candidate::{Candidate, Minute};
+use template::{Anchor, Templates};
 
 /// How much two timestamps differ at most if one [`Minute`] matches both.
 const PRECISION: Duration = Duration::from_secs(101);
@@ -35,6 +37,7 @@ struct Reader {
     span: Option<Span>,
     /// Minutes that `span` contains, the most recent one first.
     minutes: VecDeque<Minute>,
+    templates: Templates,
     /// The beginning of a line whose end is in the next piece.
     line: Vec<u8>,
     read_bytes: usize,
@@ -50,6 +53,7 @@ pub(crate) fn span_reader(modified_at: WallNs) -> Box<dyn SpanReader> {
         times,
         span: None,
         minutes: VecDeque::new(),
+        templates: Templates::default(),
         line: Vec::new(),
         read_bytes: 0,
         parsed_lines: 0,
@@ -69,24 +73,26 @@ impl Reader {
             || self.line.len() > LINE_BYTES_MAX
     }
 
-    fn take_line(&mut self, line: &[u8]) {
-        if !self.is_covered(line) {
+    /// Takes the line that fills the first `length` bytes of `text`.
+    fn take_line(&mut self, text: &[u8], length: usize) {
+        let line = &text[..length];
+        let is_covered = !line.starts_with(JOURNAL_ENTRY)
+            && (self.templates.matches(text, Anchor::of(line)) || self.search(line));
+        if !is_covered {
             self.parse(line);
         }
     }
 
-    /// Whether the line has no timestamp, or one of a known minute.
-    fn is_covered(&self, line: &[u8]) -> bool {
-        if line.starts_with(JOURNAL_ENTRY) {
-            return false;
-        }
+    /// Returns whether the line has no timestamp, or one of a known minute. Such a line becomes a template.
+    #[inline(never)]
+    fn search(&mut self, line: &[u8]) -> bool {
         let is_json = line.starts_with(b"{");
         let mut offset = container::time_offset(line);
         while let Some(candidate) = Candidate::find(line, offset) {
-            let Some(stamp) = self
+            let Some((minute, stamp)) = self
                 .minutes
                 .iter()
-                .find_map(|minute| minute.at(line, candidate))
+                .find_map(|minute| Some((minute, minute.at(line, candidate)?)))
             else {
                 return false;
             };
@@ -97,6 +103,7 @@ impl Reader {
                 position::is_plainly_usual(before, candidate.is_after_year(line))
             };
             if is_own {
+                self.templates.add(line, stamp, minute);
                 return true;
             }
             offset = stamp.end;
@@ -152,11 +159,11 @@ impl SpanReader for Reader {
         let mut start = 0;
         for end in memchr_iter(b'\n', text) {
             if self.line.is_empty() {
-                self.take_line(&text[start..=end]);
+                self.take_line(&text[start..], end + 1 - start);
             } else {
                 let mut line = std::mem::take(&mut self.line);
                 line.extend_from_slice(&text[..=end]);
-                self.take_line(&line);
+                self.take_line(&line, line.len());
             }
             start = end + 1;
         }
@@ -168,7 +175,7 @@ impl SpanReader for Reader {
             return Some(Span::UNKNOWN);
         }
         let line = std::mem::take(&mut self.line);
-        self.take_line(&line);
+        self.take_line(&line, line.len());
         self.span
     }
 }

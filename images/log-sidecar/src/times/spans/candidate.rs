@@ -78,7 +78,7 @@ impl Candidate {
     }
 
     /// Finds a long number that is not part of a word, such as a hexadecimal id.
-    fn find_epoch(line: &[u8], mut start: usize) -> Option<Self> {
+    pub(super) fn find_epoch(line: &[u8], mut start: usize) -> Option<Self> {
         while let Some(window) = line.get(start..start + EPOCH_DIGITS) {
             if let Some(other) = window.iter().rposition(|byte| !byte.is_ascii_digit()) {
                 start += other + 1;
@@ -130,6 +130,14 @@ impl Minute {
             head: *digits.first_chunk()?,
             digits: digits.len(),
         })
+    }
+
+    /// The part of a timestamp that changes within this minute.
+    pub(super) fn seconds_in(&self, stamp: Range<usize>) -> Range<usize> {
+        match self {
+            Self::Clock { head, tail, .. } => stamp.start + head.len()..stamp.end - tail.len(),
+            Self::Epoch { .. } => stamp.start + KNOWN_DIGITS..stamp.end,
+        }
     }
 
     /// The place of the timestamp around a candidate, if it is one of this minute.

@@ -78,6 +78,32 @@ fn the_span_has_every_time_that_cat_reads() {
 }
 
 #[test]
+fn a_template_changes_no_span() {
+    let padding = "\n".repeat(80);
+    for format in USUAL.iter().chain(&DECEPTIVE) {
+        // The first line gives the minute, and the second the template.
+        let known = line(format, 1234);
+        let mut others: Vec<String> = (USUAL.iter().chain(&DECEPTIVE))
+            .map(|other| line(other, 1234))
+            .collect();
+        for index in 0..known.len() {
+            for (text, removed) in [("3", 1), ("x", 1), ("\"", 1), (" 2019", 0), (":30", 0)] {
+                let mut changed = known.clone();
+                changed.replace_range(index..index + removed, text);
+                others.push(changed);
+            }
+        }
+        others.push(format!("ts=1234567890 {known}"));
+
+        for other in others {
+            let without = span(&format!("{known}{other}\n"), 4096);
+            let with = span(&format!("{known}{known}{other}{padding}"), 4096);
+            assert_eq!(with, without, "{known}{other}");
+        }
+    }
+}
+
+#[test]
 fn busy_logs_of_usual_formats_get_a_narrow_span() {
     for format in USUAL {
         let text: String = (0..3000).map(|number| line(format, number * 60)).collect();
