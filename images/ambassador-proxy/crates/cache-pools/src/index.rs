@@ -4,12 +4,12 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut, Index, IndexMut};
 
-/// A place in a table. A later entry can get the place of one that was removed.
+/// An index into a table. The index of a removed entry can be reused.
 pub trait TableIndex: Copy {
     /// The index for a number that [`TableIndex::position`] has returned.
     fn new(position: usize) -> Self;
 
-    /// The number of the place, from 0.
+    /// The index as a zero-based number.
     fn position(self) -> usize;
 }
 
@@ -46,12 +46,12 @@ macro_rules! vector_index {
 }
 
 vector_index! {
-    /// The place of a pool in a worker's core. A pool that survives a reload keeps its index.
+    /// The index of a pool in a worker's core. A pool that survives a reload keeps its index.
     PoolIndex
 }
 
 vector_index! {
-    /// The place of a server in the configuration of its pool. A reload can change it.
+    /// The index of a server in the configuration of its pool. A reload can change it.
     ServerIndex
 }
 

@@ -5,7 +5,7 @@ use crate::item::Failure;
 /// Begins the cause of a command that exited. Stored items and released workers use it, so it must never change.
 const EXIT_PREFIX: &str = "exit ";
 
-/// What the cause of a failed attempt describes.
+/// Why an attempt failed, decoded from [`Failure::cause`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum CauseKind {
     /// The command exited with a code that means failure.

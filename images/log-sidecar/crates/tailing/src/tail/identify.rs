@@ -283,8 +283,9 @@ impl<D: Disk> Tail<D> {
         slot_with_same_head.map_or(Identity::New, Identity::Continues)
     }
 
-    /// Whether a copy must wait, because a file with the number of the missing log is still undecided. If the copy took
-    /// over first, the log's own file would be saved again. On a restored volume, paths say more than numbers.
+    /// Whether a copy must wait, because a file with the missing log's inode number is still unidentified. If the copy
+    /// took over first, that file would be saved again. A copy at the log's path never waits, because restoring a volume
+    /// keeps paths and changes inode numbers.
     fn may_find_own_file(&self, log: &Log<D::File>, copy: &Found) -> bool {
         let is_undecided = |own: &UnidentifiedFile<D::File>| {
             // The copy may hold the descriptor for which the other file waits.
