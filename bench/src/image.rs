@@ -144,10 +144,17 @@ impl Image {
             .and_then(|()| tempfile::tempdir_in(&target))
             .with_context(|| format!("cannot create a directory in {}", target.display()))?;
 
+        let mut programs = self.compared_programs(options)?;
+        if options.against.is_some() {
+            for (program, name) in programs.iter_mut().zip(["newer", "older"]) {
+                program.run_from_copy(&dir.path().join(name), self.name)?;
+            }
+        }
+
         Ok(Bench {
             is_quick: options.quick,
             layout: layout.clone(),
-            programs: self.compared_programs(options)?,
+            programs,
             dir,
             open_files: machine::raise_open_files(OPEN_FILES),
             exporters: options.exporters.clone(),
@@ -197,6 +204,19 @@ impl Program {
             path: machine::find(executable)?,
             is_image: false,
         })
+    }
+
+    /// Copies the binary into a new directory. The way in which a file was written decides how much
+    /// of it the kernel maps at once, so only binaries that were copied alike have comparable memory.
+    fn run_from_copy(&mut self, dir: &Path, file_name: &str) -> Result<()> {
+        let copy = dir.join(file_name);
+        std::fs::create_dir(dir)
+            .and_then(|()| std::fs::copy(&self.path, &copy))
+            .with_context(|| {
+                format!("cannot copy {} to {}", self.path.display(), copy.display())
+            })?;
+        self.path = copy;
+        Ok(())
     }
 }
 
