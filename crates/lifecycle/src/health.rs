@@ -5,6 +5,7 @@
 //! never wait.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::fs::File;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,8 +37,16 @@ pub enum Critical {
 #[derive(Clone, Debug)]
 pub struct Heartbeat(Arc<AtomicU64>);
 
-/// One run of a health check. `Err` gives the reason for a failure.
-pub type CheckFuture = Pin<Box<dyn Future<Output = anyhow::Result<()>> + Send>>;
+/// Why a health check fails.
+///
+/// Checks also fail during a normal start. With `RUST_BACKTRACE` set, an `anyhow` error would capture a backtrace each
+/// time, and the first backtrace reads all unwind tables of the binary into memory.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Unhealthy(String);
+
+/// One run of a health check.
+pub type CheckFuture = Pin<Box<dyn Future<Output = Result<(), Unhealthy>> + Send>>;
 
 /// A health check that the image has registered.
 pub struct Check {
@@ -117,6 +126,15 @@ pub(crate) enum Status {
     /// Only checks that are not critical fail.
     Warn,
     Fail,
+}
+
+// === impl Unhealthy ===
+
+impl Unhealthy {
+    /// Creates a failure with the reason that `/readyz` and the log show.
+    pub fn new(reason: impl Display) -> Self {
+        Self(reason.to_string())
+    }
 }
 
 // === impl Heartbeat ===
@@ -213,9 +231,7 @@ impl Check {
         loop {
             let result = match tokio::time::timeout(self.timeout, (self.probe)()).await {
                 Ok(Ok(())) => CheckResult::Pass,
-                Ok(Err(error)) => CheckResult::Fail {
-                    reason: format!("{error:#}"),
-                },
+                Ok(Err(Unhealthy(reason))) => CheckResult::Fail { reason },
                 Err(_) => {
                     let waited = settings::duration::format(self.timeout);
                     CheckResult::Fail {

@@ -21,7 +21,7 @@ mod reload;
 mod saved_state;
 
 pub use control::{Lifecycle, LifecycleReport, NamedRequests};
-pub use health::{Check, CheckFuture, CheckReport, Critical, Heartbeat, moment};
+pub use health::{Check, CheckFuture, CheckReport, Critical, Heartbeat, Unhealthy, moment};
 pub use probes::{Health, PodReadiness, ReadinessReport};
 pub use reload::{CONFIGURATION_CHECK, ReloadOn, Reloaded, Reloader};
 pub use saved_state::{

@@ -35,7 +35,7 @@ pub use http_server::{
 pub use lifecycle::driver::CLEANUP_TIME;
 pub use lifecycle::{
     self, Critical, Drain, ExitReason, Heartbeat, Load, PodReadiness, ReloadOn, Reloaded,
-    RestoreInterrupted, SaveTime, SavedState, Signal, State, verify_saved_state,
+    RestoreInterrupted, SaveTime, SavedState, Signal, State, Unhealthy, verify_saved_state,
 };
 pub use operator_tools::api::RELOAD;
 pub use operator_tools::inspect::{HELPER_ARGUMENT, was_helper};

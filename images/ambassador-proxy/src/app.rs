@@ -11,11 +11,11 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use management::settings::Source;
 use management::{
     Builder, ConfigError, Critical, Handle, Listener, LoadError, Loaded, Location, ReloadOn,
-    Signal, Subcommand,
+    Signal, Subcommand, Unhealthy,
 };
 use tracing::{info, warn};
 
@@ -249,20 +249,24 @@ fn pool_json(pool: &ServedPool) -> serde_json::Value {
 
 /// Health check `servers`: each pool must have a server that gets requests, and know its primaries. All servers that
 /// get requests must work and accept the login of their pool.
-fn check_servers(workers: &Workers) -> anyhow::Result<()> {
+fn check_servers(workers: &Workers) -> Result<(), Unhealthy> {
     for pool in workers.pools() {
         let name = &pool.conf.name;
         if let Some(error) = pool.source.discovery_error() {
-            bail!("failed to discover the primaries of pool {name}: {error}");
+            return Err(Unhealthy::new(format!(
+                "failed to discover the primaries of pool {name}: {error}"
+            )));
         }
         if !pool.health.servers.iter().any(|server| server.is_live()) {
-            bail!("all servers of pool {name} are ejected after failures, so its requests fail");
+            return Err(Unhealthy::new(format!(
+                "all servers of pool {name} are ejected after failures, so its requests fail"
+            )));
         }
         if let Some(server) = pool.primaries().iter().find(|it| it.refuses_login()) {
-            bail!(
+            return Err(Unhealthy::new(format!(
                 "server {} refuses the password, user or database of pool {name}, so requests to it fail",
                 server.label
-            );
+            )));
         }
         for (server, link) in pool
             .servers()
@@ -270,7 +274,9 @@ fn check_servers(workers: &Workers) -> anyhow::Result<()> {
         {
             if let Some(reason) = link.failure_reason() {
                 let label = &server.label;
-                bail!("server {label} of pool {name} is failing: {reason}");
+                return Err(Unhealthy::new(format!(
+                    "server {label} of pool {name} is failing: {reason}"
+                )));
             }
         }
     }

@@ -5,19 +5,19 @@
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs::File;
+use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::{anyhow, bail};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::sync::oneshot;
 
 use crate::limits::{self, Reserve};
 use crate::scratch;
-use crate::spawn::{self, Child, Isolation, SHELL};
+use crate::spawn::{self, Child, Isolation, NotStarted, SHELL};
 
 /// How many bytes from the end of a failed command's output are shown.
 const OUTPUT_TAIL_BYTES: u64 = 300;
@@ -35,6 +35,23 @@ pub(crate) struct Commands {
     reserve: Mutex<Option<Reserve>>,
     /// Whether a hook has the reserve and hardly any other process is free. A check must not use those PIDs.
     is_reserved_for_hook: AtomicBool,
+}
+
+/// Why a command has not succeeded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CommandError {
+    #[error("the PID limit is reached; raise it, for example with --pids-limit")]
+    PidLimit,
+    #[error("the command is empty")]
+    Empty,
+    #[error("creating a file for the output of the command failed: {0}")]
+    OutputFile(io::Error),
+    #[error(transparent)]
+    NotStarted(#[from] NotStarted),
+    #[error("the command failed with exit code {code}{tail}")]
+    Failed { code: u8, tail: String },
+    #[error("container-init is exiting and did not wait for the command")]
+    Abandoned,
 }
 
 /// Fills the reserve again when the hook that has used it exits.
@@ -60,9 +77,9 @@ impl Commands {
     }
 
     /// Runs the command of a health check, as [`Commands::run`] does.
-    pub(crate) async fn run_check(&self, line: &str) -> anyhow::Result<()> {
+    pub(crate) async fn run_check(&self, line: &str) -> Result<(), CommandError> {
         if self.is_reserved_for_hook.load(Ordering::SeqCst) {
-            bail!("the PID limit is reached; raise it, for example with --pids-limit");
+            return Err(CommandError::PidLimit);
         }
         self.run(line, None, None).await
     }
@@ -73,7 +90,7 @@ impl Commands {
         line: &str,
         input: Option<&File>,
         output: Option<&File>,
-    ) -> anyhow::Result<()> {
+    ) -> Result<(), CommandError> {
         let reserve = self.reserve.lock().take();
         let _refill = reserve.is_some().then(|| RefillGuard(self));
         if reserve.is_some() && !limits::can_spawn(HOOK_PROCESSES) {
@@ -93,15 +110,13 @@ impl Commands {
         line: &str,
         input: Option<&File>,
         output: Option<&File>,
-    ) -> anyhow::Result<()> {
+    ) -> Result<(), CommandError> {
         let arguments: Vec<OsString> = if Path::new(SHELL).exists() {
             [SHELL, "-c", line].map(OsString::from).into()
         } else {
             line.split_whitespace().map(OsString::from).collect()
         };
-        let name = arguments
-            .first()
-            .ok_or_else(|| anyhow!("the command is empty"))?;
+        let name = arguments.first().ok_or(CommandError::Empty)?;
         let path = spawn::find(name)?;
         let empty = stream_file()?;
         let printed = stream_file()?;
@@ -128,13 +143,11 @@ impl Commands {
         };
         match exit_code.await {
             Ok(0) => Ok(()),
-            Ok(code) => Err(anyhow!(
-                "the command failed with exit code {code}{}",
-                tail(&printed)
-            )),
-            Err(_) => Err(anyhow!(
-                "container-init is exiting and did not wait for the command"
-            )),
+            Ok(code) => Err(CommandError::Failed {
+                code,
+                tail: tail(&printed),
+            }),
+            Err(_) => Err(CommandError::Abandoned),
         }
     }
 
@@ -186,11 +199,12 @@ impl Drop for RefillGuard<'_> {
 }
 
 /// An empty file. Unlike a pipe, it never makes a command wait for its reader.
-fn stream_file() -> anyhow::Result<File> {
+fn stream_file() -> Result<File, CommandError> {
     // Without a file, the command can still run, and only its messages are lost.
     let null_device = |_| File::options().read(true).write(true).open("/dev/null");
-    let file = scratch::file(None).or_else(null_device);
-    file.map_err(|error| anyhow!("creating a file for the output of the command failed: {error}"))
+    scratch::file(None)
+        .or_else(null_device)
+        .map_err(CommandError::OutputFile)
 }
 
 /// The end of a command's output, as a part of a message.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::anyhow;
 use management::duration;
 
+use crate::commands::CommandError;
 use crate::invalid_value::InvalidValue;
 use crate::probe::{self, Probe};
 use crate::program::Program;
@@ -47,6 +48,12 @@ impl Hook {
             Self::Http(url) => Probe::Http(url).short_name(),
             Self::Command(line) => Probe::Command(line).short_name(),
         }
+    }
+}
+
+impl From<CommandError> for Failure {
+    fn from(error: CommandError) -> Self {
+        anyhow::Error::from(error).into()
     }
 }
 

@@ -5,9 +5,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::anyhow;
-use management::duration;
 use management::secret::{hide_in_line, hide_in_words, redact_one};
+use management::{Unhealthy, duration};
 use reqwest::Url;
 
 use crate::invalid_value::InvalidValue;
@@ -139,39 +138,50 @@ impl fmt::Display for Probe {
 
 impl Program {
     /// Runs a probe once. An error names the probe and describes the failure.
-    pub(crate) async fn check(&self, probe: &Probe, timeout: Duration) -> anyhow::Result<()> {
+    pub(crate) async fn check(&self, probe: &Probe, timeout: Duration) -> Result<(), Unhealthy> {
         tokio::time::timeout(timeout, self.run_probe(probe))
             .await
-            .unwrap_or_else(|_| Err(anyhow!("no response within {}", duration::format(timeout))))
-            .map_err(|error| anyhow!("{}: {error}", probe.short_name()))
+            .unwrap_or_else(|_| {
+                Err(Unhealthy::new(format!(
+                    "no response within {}",
+                    duration::format(timeout)
+                )))
+            })
+            .map_err(|error| Unhealthy::new(format!("{}: {error}", probe.short_name())))
     }
 
-    async fn run_probe(&self, probe: &Probe) -> anyhow::Result<()> {
+    async fn run_probe(&self, probe: &Probe) -> Result<(), Unhealthy> {
         match probe {
             Probe::Http(url) => {
-                let response = send(check_client(url)?.get(url)).await?;
+                let client = check_client(url).map_err(Unhealthy::new)?;
+                let response = send(client.get(url)).await.map_err(Unhealthy::new)?;
                 let status = response.status();
                 // A server may log an error if its client disconnects before the end of the response.
                 let _ = http_client::body(response, 64 * 1024).await;
                 if status.is_success() || status.is_redirection() {
                     Ok(())
                 } else {
-                    Err(anyhow!("status {status}"))
+                    Err(Unhealthy::new(format!("status {status}")))
                 }
             }
             Probe::Tcp(address) => {
-                tokio::net::TcpStream::connect(address).await?;
+                tokio::net::TcpStream::connect(address)
+                    .await
+                    .map_err(Unhealthy::new)?;
                 Ok(())
             }
-            Probe::Command(line) => self.commands.run_check(line).await,
+            Probe::Command(line) => self.commands.run_check(line).await.map_err(Unhealthy::new),
             Probe::File(path, age_max) => {
                 let changed = tokio::fs::metadata(path)
                     .await
-                    .and_then(|it| it.modified())?;
+                    .and_then(|it| it.modified())
+                    .map_err(Unhealthy::new)?;
                 // A time in the future counts as fresh.
                 let age = changed.elapsed().unwrap_or_default();
                 match age_max.filter(|max| age > *max).map(duration::format) {
-                    Some(max) => Err(anyhow!("the file has not been changed for more than {max}")),
+                    Some(max) => Err(Unhealthy::new(format!(
+                        "the file has not been changed for more than {max}"
+                    ))),
                     None => Ok(()),
                 }
             }
@@ -221,8 +231,10 @@ fn is_loopback(url: &str) -> bool {
             .is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
-pub(crate) async fn send(request: reqwest::RequestBuilder) -> anyhow::Result<reqwest::Response> {
-    Ok(request.send().await.map_err(http_client::Error::from)?)
+pub(crate) async fn send(
+    request: reqwest::RequestBuilder,
+) -> Result<reqwest::Response, http_client::Error> {
+    Ok(request.send().await?)
 }
 
 #[cfg(test)]

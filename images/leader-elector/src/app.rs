@@ -15,7 +15,7 @@ use std::time::Duration;
 use management::settings::ProcessEnvironment;
 use management::{
     Builder, Chart, Critical, Invocation, Listener, LoadError, Loaded, PodReadiness, Subcommand,
-    docs,
+    Unhealthy, docs,
 };
 use processes::own_binary;
 use tokio_util::sync::CancellationToken;
@@ -191,7 +191,7 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
         Critical::No
     };
     handle.check("quorum", critical, second / 4, second, move || {
-        std::future::ready(backend_of_check.ready().map_err(anyhow::Error::from))
+        std::future::ready(backend_of_check.ready().map_err(Unhealthy::new))
     });
     if !config.api.ready_needs_quorum {
         match group.and_then(|group| group.rollout_gate()) {

@@ -9,8 +9,7 @@ mod pods;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::anyhow;
-use management::{Critical, Handle};
+use management::{Critical, Handle, Unhealthy};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -44,21 +43,17 @@ pub(crate) struct LeaderLabel {
 struct Health {
     /// Fails until the first update, and while the API server refuses this sidecar. An outage leaves the pod ready,
     /// because the Service still reaches the leader.
-    access: Result<(), LabelFailure>,
-    last_update: Result<(), LabelFailure>,
+    access: Result<(), Unhealthy>,
+    last_update: Result<(), Unhealthy>,
 }
-
-/// Why the label may be out of date.
-#[derive(Clone, PartialEq, Eq)]
-struct LabelFailure(String);
 
 // === impl LeaderLabel ===
 
 impl LeaderLabel {
     /// Adds the health checks, and starts the task on the current runtime.
     pub(crate) fn start(handle: &Handle, agent: Arc<Agent>, config: LabelConfig) {
-        let not_yet = Err(LabelFailure(
-            "the label of this pod has not been checked yet".to_owned(),
+        let not_yet = Err(Unhealthy::new(
+            "the label of this pod has not been checked yet",
         ));
         let health = Arc::new(Mutex::new(Health {
             access: not_yet.clone(),
@@ -206,7 +201,7 @@ impl LeaderLabel {
             Err(error) => error,
         };
 
-        let failure = Err(LabelFailure(error.to_string()));
+        let failure = Err(Unhealthy::new(&error));
         if health.last_update != failure {
             warn!(%error, "updating the leader's label failed; trying again");
         }
@@ -222,7 +217,7 @@ fn add_check(
     name: &str,
     critical: Critical,
     health: &Arc<Mutex<Health>>,
-    read: fn(&Health) -> Result<(), LabelFailure>,
+    read: fn(&Health) -> Result<(), Unhealthy>,
 ) {
     handle.set_remedy(
         name,
@@ -230,6 +225,6 @@ fn add_check(
     );
     let health = Arc::clone(health);
     handle.check(name, critical, CHECK_INTERVAL, CHECK_INTERVAL, move || {
-        std::future::ready(read(&health.lock()).map_err(|failure| anyhow!(failure.0)))
+        std::future::ready(read(&health.lock()))
     });
 }

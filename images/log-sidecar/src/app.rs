@@ -13,8 +13,10 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
-use management::{Builder, Critical, Handle, Loaded, PodReadiness, ReloadOn, Subcommand, docs};
+use anyhow::{Context, Result};
+use management::{
+    Builder, Critical, Handle, Loaded, PodReadiness, ReloadOn, Subcommand, Unhealthy, docs,
+};
 use serde_json::json;
 use tailing::disk::Disk;
 use tailing::journal::{Journal, JournalState, Medium, NullMedium};
@@ -265,7 +267,7 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
     let store_tailer = Arc::clone(tailer);
     handle.check("store", Critical::No, second, second, move || {
         let snapshot = store_tailer.snapshot.lock();
-        let error = snapshot.store_failure().map(|error| anyhow!("{error}"));
+        let error = snapshot.store_failure().map(Unhealthy::new);
         std::future::ready(error.map_or(Ok(()), Err))
     });
     let journal = Arc::clone(&tailer.journal);
@@ -273,19 +275,21 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
         std::future::ready(
             journal
                 .last_error()
-                .map_or(Ok(()), |error| Err(anyhow!(error))),
+                .map_or(Ok(()), |error| Err(Unhealthy::new(error))),
         )
     });
 }
 
 /// The health check `saving`: fails if a file cannot be read, or if uploads are overdue by more than `max_lag`.
 /// The time of pauses does not count.
-fn keeps_up(snapshot: &Snapshot, tailer: &Tailer) -> Result<()> {
+fn keeps_up(snapshot: &Snapshot, tailer: &Tailer) -> Result<(), Unhealthy> {
     if let Some((path, reason)) = snapshot.unread.first_key_value() {
         let first = format!("cannot read {}: {reason}", path.display());
         return Err(match snapshot.unread.len() {
-            1 => anyhow!(first),
-            count => anyhow!("{first}; {count} files or directories are unreadable in total"),
+            1 => Unhealthy::new(first),
+            count => Unhealthy::new(format!(
+                "{first}; {count} files or directories are unreadable in total"
+            )),
         });
     }
 
@@ -297,8 +301,8 @@ fn keeps_up(snapshot: &Snapshot, tailer: &Tailer) -> Result<()> {
         .store_error
         .as_deref()
         .unwrap_or("logs grow faster than they are uploaded");
-    Err(anyhow!(
+    Err(Unhealthy::new(format!(
         "lines have waited {} s longer than `cut.age` allows: {cause}",
         overdue.as_secs()
-    ))
+    )))
 }

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{anyhow, bail};
 use futures_util::future::join_all;
+use management::Unhealthy;
 
 use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Peer};
 use crate::root::ServedRoute;
@@ -25,12 +25,14 @@ const SHARDS_MAX: usize = 16;
 ///
 /// # Errors
 /// A shard has no leaf with a known address, or no leaf that accepts connections. The error names the shard.
-pub(crate) async fn check(served_routes: &[Arc<ServedRoute>]) -> anyhow::Result<()> {
+pub(crate) async fn check(served_routes: &[Arc<ServedRoute>]) -> Result<(), Unhealthy> {
     for served in served_routes {
         if let Some(shard) = served.leaves.shard_without_address() {
             let path = &served.route.path;
             let reason = served.leaves.why_no_address(shard);
-            bail!("no address is known for shard {shard} of the route {path}: {reason}");
+            return Err(Unhealthy::new(format!(
+                "no address is known for shard {shard} of the route {path}: {reason}"
+            )));
         }
     }
 
@@ -48,7 +50,9 @@ pub(crate) async fn check(served_routes: &[Arc<ServedRoute>]) -> anyhow::Result<
         return Ok(());
     }
     let missing = missing.join(", ");
-    Err(anyhow!("no leaf accepts connections for {missing}"))
+    Err(Unhealthy::new(format!(
+        "no leaf accepts connections for {missing}"
+    )))
 }
 
 /// Whether none of the leaves of a shard accepts a connection.

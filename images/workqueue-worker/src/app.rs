@@ -18,10 +18,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use management::{
     Builder, Critical, Handle, Listener, Loaded, LoggedReasons, RELOAD, ReloadOn, Reloaded,
-    Subcommand, docs, serve_connection,
+    Subcommand, Unhealthy, docs, serve_connection,
 };
 use parking_lot::Mutex;
 use queue::ask;
@@ -416,8 +416,9 @@ fn add_check(
     problem: impl Fn() -> Option<String> + Send + Sync + 'static,
 ) {
     let second = Duration::from_secs(1);
-    let check =
-        move || std::future::ready(problem().map_or(Ok(()), |problem| Err(anyhow!(problem))));
+    let check = move || {
+        std::future::ready(problem().map_or(Ok(()), |problem| Err(Unhealthy::new(problem))))
+    };
     handle.check(name, critical, second, second, check);
     handle.set_remedy(name, remedy);
 }

@@ -11,7 +11,7 @@ use http_server::page::Chart;
 use http_server::{AdminCall, Listener};
 use lifecycle::{
     Check, CheckFuture, Critical, Drain, ExitReason, Heartbeat, Lifecycle, PodReadiness, Request,
-    SavedState, Signal, State, moment,
+    SavedState, Signal, State, Unhealthy, moment,
 };
 use operator_tools::facts::Facts;
 use resource_limits::blocking;
@@ -70,7 +70,7 @@ impl Handle {
         probe: F,
     ) where
         F: Fn() -> A + Send + 'static,
-        A: Future<Output = anyhow::Result<()>> + Send + 'static,
+        A: Future<Output = Result<(), Unhealthy>> + Send + 'static,
     {
         let probe = Box::new(move || -> CheckFuture { Box::pin(probe()) });
         // A zero interval would be a busy loop.

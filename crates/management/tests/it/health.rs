@@ -5,8 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::anyhow;
-use management::{Critical, Traffic, TrafficKind, TrafficSource};
+use management::{Critical, Traffic, TrafficKind, TrafficSource, Unhealthy};
 use parking_lot::Mutex;
 use testing::wait::until;
 
@@ -59,7 +58,7 @@ fn readiness_follows_the_image_and_its_critical_checks() {
                 if up {
                     Ok(())
                 } else {
-                    Err(anyhow!("redis://u:canary@h refused"))
+                    Err(Unhealthy::new("redis://u:canary@h refused"))
                 }
             }
         }

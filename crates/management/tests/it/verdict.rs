@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::anyhow;
-use management::Critical;
 use management::facts::Level;
+use management::{Critical, Unhealthy};
 use testing::{http, wait};
 
 use crate::support::{builder, shared, start};
@@ -25,7 +24,9 @@ fn each_change_of_level_is_logged_once_and_leaves_the_process_ready() {
     let fails = Arc::clone(&check_fails);
     let interval = Duration::from_millis(10);
     handle.check("disk", Critical::No, interval, wait::LONGEST, move || {
-        let error = fails.load(Ordering::SeqCst).then(|| anyhow!("is full"));
+        let error = fails
+            .load(Ordering::SeqCst)
+            .then(|| Unhealthy::new("is full"));
         std::future::ready(error.map_or(Ok(()), Err))
     });
     handle.set_remedy("disk", "delete files");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use management::{Handle, SharedArgs};
+use management::{Handle, SharedArgs, Unhealthy};
 
 use super::marks::Marks;
 use crate::config::Args;
@@ -26,7 +26,7 @@ impl Context {
     }
 
     /// Runs a probe once, within `--check-timeout`.
-    pub(super) async fn check(&self, probe: &Probe) -> anyhow::Result<()> {
+    pub(super) async fn check(&self, probe: &Probe) -> Result<(), Unhealthy> {
         self.program.check(probe, self.args.check_timeout).await
     }
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use management::facts::{Facts, Level};
-use management::{Critical, LoggedReasons, PodReadiness};
+use management::{Critical, LoggedReasons, PodReadiness, Unhealthy};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use tokio::sync::watch;
@@ -198,7 +198,7 @@ impl Health {
     }
 
     /// Runs a check, unless the program cannot respond yet. `has_passed` is the previous result of the check.
-    async fn check(&self, probe: &Probe, has_passed: bool) -> Option<anyhow::Result<()>> {
+    async fn check(&self, probe: &Probe, has_passed: bool) -> Option<Result<(), Unhealthy>> {
         let every = self.context.args.check_every;
         let mut has_started = self.has_started.subscribe();
         // Waiting here lets the first check run at the moment of the start.
@@ -217,7 +217,7 @@ impl Health {
         Some(if is_paused { Ok(()) } else { result })
     }
 
-    async fn ready(self: Arc<Self>, probe: Probe) -> anyhow::Result<()> {
+    async fn ready(self: Arc<Self>, probe: Probe) -> Result<(), Unhealthy> {
         let every = self.context.args.check_every;
         let start = Instant::now();
         loop {
@@ -225,7 +225,7 @@ impl Health {
             let result = self
                 .check(&probe, has_passed)
                 .await
-                .ok_or_else(|| anyhow!(NOT_STARTED))?;
+                .ok_or_else(|| Unhealthy::new(NOT_STARTED))?;
             self.is_ready.store(result.is_ok(), Ordering::Relaxed);
             if result.is_ok() && !self.context.program.is_paused() {
                 self.context.program.set_has_passed_check();
@@ -239,7 +239,7 @@ impl Health {
         }
     }
 
-    async fn live(self: Arc<Self>, probe: Probe) -> anyhow::Result<()> {
+    async fn live(self: Arc<Self>, probe: Probe) -> Result<(), Unhealthy> {
         let has_passed = self.live_failures.load(Ordering::Relaxed) == 0;
         // A program that is still starting counts as live, as in Kubernetes.
         let result = self.check(&probe, has_passed).await.unwrap_or(Ok(()));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use management::lifecycle::Request;
-use management::{Critical, Drain, Load};
+use management::{Critical, Drain, Load, Unhealthy};
 use parking_lot::Mutex;
 use rustix::process::Pid;
 use tokio::sync::{mpsc, oneshot};
@@ -67,9 +67,9 @@ struct Hooks {
 }
 
 impl Status {
-    fn last_result(&self) -> anyhow::Result<()> {
+    fn last_result(&self) -> Result<(), Unhealthy> {
         match &self.last_failure {
-            Some(failure) => Err(anyhow!("{failure}")),
+            Some(failure) => Err(Unhealthy::new(failure)),
             None => Ok(()),
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use management::{Critical, Handle};
+use management::{Critical, Handle, Unhealthy};
 use raft_leases::MemberId;
 use raft_leases::bootstrap::{FencingState, Hello, KnownPeers, PodState, fencing_delay};
 use raft_leases::replica::Options;
@@ -140,7 +140,7 @@ impl Group {
                 backend
                     .check_membership(self.follows_pods)
                     .await
-                    .map_err(anyhow::Error::from)
+                    .map_err(Unhealthy::new)
             }
         };
         handle.set_remedy(

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{anyhow, bail};
+use management::Unhealthy;
 use tokio::net::TcpStream;
 
 /// A check that takes longer has failed.
@@ -42,7 +42,7 @@ impl Probe {
     }
 
     /// Runs the check once.
-    async fn check(&self) -> anyhow::Result<()> {
+    async fn check(&self) -> Result<(), Unhealthy> {
         match self {
             Self::Http { url, client } => {
                 let response = client
@@ -52,39 +52,46 @@ impl Probe {
                     .map_err(http_client::Error::from);
                 match response.map(|response| response.status()) {
                     Ok(status) if status.is_success() => Ok(()),
-                    Ok(status) => Err(anyhow!("GET {url} returned {status}, expected 2xx")),
-                    Err(error) => Err(anyhow!("GET {url} failed: {error}")),
+                    Ok(status) => Err(Unhealthy::new(format!(
+                        "GET {url} returned {status}, expected 2xx"
+                    ))),
+                    Err(error) => Err(Unhealthy::new(format!("GET {url} failed: {error}"))),
                 }
             }
             Self::Port(port) => check_port(*port).await,
             // Looking for a local file takes less time than starting a thread for it.
             Self::File(path) if path.exists() => Ok(()),
-            Self::File(path) => Err(anyhow!("the file {} does not exist", path.display())),
+            Self::File(path) => Err(Unhealthy::new(format!(
+                "the file {} does not exist",
+                path.display()
+            ))),
         }
     }
 }
 
 /// Runs all checks. Returns the first reason for a failure.
-pub(super) async fn all(probes: &[Probe]) -> anyhow::Result<()> {
+pub(super) async fn all(probes: &[Probe]) -> Result<(), Unhealthy> {
     for probe in probes {
         match tokio::time::timeout(PROBE_TIMEOUT, probe.check()).await {
             Ok(result) => result?,
             Err(_) => {
-                bail!("the application's health check timed out after 2 seconds");
+                return Err(Unhealthy::new(
+                    "the application's health check timed out after 2 seconds",
+                ));
             }
         }
     }
     Ok(())
 }
 
-async fn check_port(port: u16) -> anyhow::Result<()> {
+async fn check_port(port: u16) -> Result<(), Unhealthy> {
     let Err(error) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await else {
         return Ok(());
     };
     match TcpStream::connect((Ipv6Addr::LOCALHOST, port)).await {
         Ok(_) => Ok(()),
-        Err(_) => Err(anyhow!(
+        Err(_) => Err(Unhealthy::new(format!(
             "connecting to port {port} of localhost failed: {error}"
-        )),
+        ))),
     }
 }

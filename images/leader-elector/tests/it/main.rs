@@ -15,6 +15,7 @@ mod conformance;
 mod elsewhere;
 mod etcd;
 mod exec;
+mod footprint;
 mod group;
 mod kubernetes;
 mod limits;

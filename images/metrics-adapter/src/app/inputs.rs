@@ -1,13 +1,13 @@
 //! Reports the inputs to the health checks and to `/mgmt/v1/config`.
 
-use anyhow::anyhow;
+use management::Unhealthy;
 use serde_json::{Value, json};
 
 use crate::ingest::IngestConfig;
 use crate::state::AppState;
 
 /// Health check that fails with the names of the pulled inputs whose last scrape failed.
-pub(super) fn check(app: &AppState) -> anyhow::Result<()> {
+pub(super) fn check(app: &AppState) -> Result<(), Unhealthy> {
     let live = app.live();
     let down: Vec<&str> = live
         .pulled
@@ -19,7 +19,9 @@ pub(super) fn check(app: &AppState) -> anyhow::Result<()> {
         return Ok(());
     }
     let names = down.join(", ");
-    Err(anyhow!("the last scrape of these inputs failed: {names}"))
+    Err(Unhealthy::new(format!(
+        "the last scrape of these inputs failed: {names}"
+    )))
 }
 
 /// Describes the configured addresses of the push inputs, which a reload cannot change.
