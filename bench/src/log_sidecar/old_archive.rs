@@ -24,7 +24,7 @@ const LOGS: usize = 10;
 const ROUNDS: usize = 3;
 const UPLOADED_WITHIN: Duration = Duration::from_mins(3);
 
-/// Measures log-sidecar only.
+/// Measures only the current binary. That of 5078ef14 does not get past such an archive in minutes.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(format!(
         "The old archive is a simulated S3 store on loopback with 2 million objects below `{PREFIX}`, \
@@ -32,7 +32,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     ));
     for (case, keeps_journal) in [("with", true), ("without", false)] {
         let rounds = bench.scaled(ROUNDS);
-        let results = measure_in_turn(rounds, &mut bench.images(), |program, _, figures| {
+        let results = measure_in_turn(rounds, &mut bench.images()[..1], |program, _, figures| {
             let (elapsed, peak_memory) = restart(bench, program, keeps_journal)?;
             figures.add("time", elapsed.as_secs_f64());
             figures.add_memory("memory", peak_memory);
