@@ -91,6 +91,7 @@ impl Tailer {
                 None
             };
             let Some(job) = job else {
+                saver.encoder.release_compressor();
                 self.changed.wait(&mut tail);
                 continue;
             };

@@ -10,6 +10,7 @@ use memchr::{memchr, memrchr};
 use redaction::{CONTEXT_BYTES, Context, Redaction};
 use serde::{Deserialize, Serialize};
 use timestamps::{WallMs, WallNs};
+use zstd::zstd_safe::{CCtx, CParameter};
 
 use crate::digest::{Digest, Sha256};
 use crate::disk::{File, Source};
@@ -135,11 +136,13 @@ pub struct Encoder<'a> {
     pub redaction: &'a Redaction,
     /// Called with the size of each piece before it is processed. The callback may wait, to limit the rate.
     pub pace: &'a (dyn Fn(usize) + Sync),
+    /// Reused, because each new context runs `cpuid`, which is slow in a virtual machine.
+    pub(crate) zstd_context: Option<CCtx<'static>>,
 }
 
 /// The destination of lines after redaction. `Digest` discards them.
-enum Output {
-    Zstd(zstd::Encoder<'static, Vec<u8>>),
+enum Output<'c> {
+    Zstd(zstd::Encoder<'c, Vec<u8>>),
     Gzip(GzEncoder<Vec<u8>>),
     Digest,
 }
@@ -201,7 +204,13 @@ impl<'a> Encoder<'a> {
             raw,
             redaction,
             pace,
+            zstd_context: None,
         }
+    }
+
+    /// Frees the buffers of the compressor, for a thread that has no further object to make.
+    pub fn release_compressor(&mut self) {
+        self.zstd_context = None;
     }
 
     /// Digest of the part of a file that an object should have. `None` if the file is shorter.
@@ -248,7 +257,7 @@ impl<'a> Encoder<'a> {
         inspect: &mut dyn FnMut(&[u8]),
     ) -> io::Result<Content> {
         let mut original = before.filter(|prefix| prefix.end == range.from && prefix.is_resumed());
-        let mut output = Output::new(compression)?;
+        let mut output = Output::new(compression, &mut self.zstd_context)?;
         let mut hash = Sha256::default();
         let mut offset = range.from;
         let mut split = false;
@@ -331,15 +340,20 @@ fn context_before<F: File>(redaction: &Redaction, source: &Source<F>, from: u64)
 
 // === impl Output ===
 
-impl Output {
-    fn new(compression: Option<Compression>) -> io::Result<Self> {
+impl<'c> Output<'c> {
+    fn new(
+        compression: Option<Compression>,
+        zstd_context: &'c mut Option<CCtx<'static>>,
+    ) -> io::Result<Self> {
         Ok(match compression {
             None => Self::Digest,
             Some(Compression::Gzip) => {
                 Self::Gzip(GzEncoder::new(Vec::new(), flate2::Compression::fast()))
             }
             Some(Compression::Zstd) => {
-                let mut encoder = zstd::Encoder::new(Vec::new(), 1)?;
+                let context = zstd_context.get_or_insert_with(CCtx::create);
+                let mut encoder = zstd::Encoder::with_context(Vec::new(), context);
+                encoder.set_parameter(CParameter::CompressionLevel(1))?;
                 // With the checksum, `zstdcat` notices damage.
                 encoder.include_checksum(true)?;
                 Self::Zstd(encoder)

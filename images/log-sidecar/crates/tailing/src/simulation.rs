@@ -176,6 +176,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
         raw: policy.raw,
         redaction: &redaction,
         pace: &|_| (),
+        zstd_context: None,
     };
     let wait = |attempt, failure: &Failure| {
         assert!(attempt < 1_000, "the store always fails: {failure}");

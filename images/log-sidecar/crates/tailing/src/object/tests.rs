@@ -35,7 +35,8 @@ fn label() -> Label {
 #[test]
 fn decompressors_skip_the_label_of_an_object() {
     for compression in [Compression::Zstd, Compression::Gzip] {
-        let mut output = Output::new(Some(compression)).unwrap();
+        let mut context = None;
+        let mut output = Output::new(Some(compression), &mut context).unwrap();
         output.write(b"a line\n").unwrap();
         let mut object = output.finish().unwrap();
         label().append(&mut object, compression);
@@ -47,6 +48,31 @@ fn decompressors_skip_the_label_of_an_object() {
             .read_to_string(&mut text)
             .unwrap();
         assert_eq!(text, "a line\n");
+    }
+}
+
+#[test]
+fn earlier_objects_do_not_change_an_object() {
+    let mut context = None;
+    for count in [30_000, 1, 0, 200, 30_000] {
+        let lines: Vec<_> = (0..count)
+            .map(|it| format!("line {it} of {count}\n"))
+            .collect();
+        let text = lines.concat().into_bytes();
+        let mut fresh = zstd::Encoder::new(Vec::new(), 1).unwrap();
+        fresh.include_checksum(true).unwrap();
+        fresh.write_all(&text).unwrap();
+
+        let mut abandoned = Output::new(Some(Compression::Zstd), &mut context).unwrap();
+        abandoned.write(b"a line before a read error\n").unwrap();
+        drop(abandoned);
+        let mut output = Output::new(Some(Compression::Zstd), &mut context).unwrap();
+        output.write(&text).unwrap();
+
+        assert!(
+            output.finish().unwrap() == fresh.finish().unwrap(),
+            "{count} lines"
+        );
     }
 }
 
