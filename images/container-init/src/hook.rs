@@ -53,7 +53,10 @@ impl Hook {
 
 impl From<CommandError> for Failure {
     fn from(error: CommandError) -> Self {
-        anyhow::Error::from(error).into()
+        Self {
+            reason: error.to_string(),
+            is_too_early: false,
+        }
     }
 }
 

@@ -139,15 +139,12 @@ impl fmt::Display for Probe {
 impl Program {
     /// Runs a probe once. An error names the probe and describes the failure.
     pub(crate) async fn check(&self, probe: &Probe, timeout: Duration) -> Result<(), Unhealthy> {
-        tokio::time::timeout(timeout, self.run_probe(probe))
-            .await
-            .unwrap_or_else(|_| {
-                Err(Unhealthy::new(format!(
-                    "no response within {}",
-                    duration::format(timeout)
-                )))
-            })
-            .map_err(|error| Unhealthy::new(format!("{}: {error}", probe.short_name())))
+        let reason = match tokio::time::timeout(timeout, self.run_probe(probe)).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no response within {}", duration::format(timeout)),
+        };
+        Err(Unhealthy::new(format!("{}: {reason}", probe.short_name())))
     }
 
     async fn run_probe(&self, probe: &Probe) -> Result<(), Unhealthy> {

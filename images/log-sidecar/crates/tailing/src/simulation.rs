@@ -173,10 +173,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
     let redaction = Redaction::default();
     let encoder = Encoder {
         piece: vec![0; 512],
-        raw: policy.raw,
-        redaction: &redaction,
-        pace: &|_| (),
-        zstd_context: None,
+        ..Encoder::new(&redaction, policy.raw, &|_| ())
     };
     let wait = |attempt, failure: &Failure| {
         assert!(attempt < 1_000, "the store always fails: {failure}");
