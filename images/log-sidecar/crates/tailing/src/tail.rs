@@ -49,6 +49,7 @@ mod slot;
 mod streams;
 mod tickets;
 mod unidentified;
+mod wiped;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -608,9 +609,7 @@ impl<D: Disk> Tail<D> {
         };
 
         let generation = &log.generation;
-        // `shred` overwrites a log before it deletes it, and the log's new name may not be known yet. If the file
-        // stays, a search finds it as a new one.
-        let is_wiped = stat.size >= log.end() && is_random(file.as_ref());
+        let is_wiped = wiped::is_wiped(file.as_ref(), &stat, log.end());
         let destination = log.new_destination.as_ref();
         let found = Found {
             path: generation.path.clone(),
@@ -623,12 +622,14 @@ impl<D: Disk> Tail<D> {
         self.disown(slot);
         self.record_seen(slot);
         self.scans.request();
-        if is_wiped || self.owners.is_owned(stat.inode) {
+        if self.owners.is_owned(stat.inode) {
             return;
         }
 
-        // `cp app.log app.log.1` writes each copy into the file of the one before.
-        if was_rotated || self.has_name_of_copy(&found, now) {
+        if is_wiped {
+            self.add_wiped(found, file, now);
+        } else if was_rotated || self.has_name_of_copy(&found, now) {
+            // `cp app.log app.log.1` writes each copy into the file of the one before.
             self.add_overwritten(found, file, now);
         } else {
             self.begin(found, file, None, now);
@@ -1028,20 +1029,6 @@ impl Generation {
             content.resume(&rest);
         }
     }
-}
-
-/// Whether a file begins with random bytes rather than text in any encoding.
-fn is_random(file: &impl File) -> bool {
-    let mut head = [0; 512];
-    let Ok(length) = file.read_at(&mut head, 0) else {
-        return false;
-    };
-    let head = &head[..length];
-    let is_control = |byte: &&u8| **byte < b'\t' || (0x0e..0x20).contains(*byte);
-    let zeros = head.iter().filter(|byte| **byte == 0).count();
-    let controls = head.iter().filter(is_control).count() - zeros;
-    // One byte of ten in random data is a control character; text in UTF-16 has zeros instead.
-    controls * 20 > length && std::str::from_utf8(head).is_err()
 }
 
 /// Returns when to check a file that last changed at `since`.

@@ -4,7 +4,8 @@
 
 use super::log::{Ended, State};
 use super::unidentified::UnidentifiedFile;
-use super::{Now, Tail, is_random};
+use super::wiped::is_random;
+use super::{Now, Tail};
 use crate::disk::Disk;
 use crate::generation::{Cause, Generation};
 

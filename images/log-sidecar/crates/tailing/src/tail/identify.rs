@@ -16,8 +16,9 @@ use super::log::{Followed, Log, State};
 use super::names::file_name;
 use super::opening::read_opening;
 use super::unidentified::UnidentifiedFile;
-use super::{Now, Slot, Tail, is_random};
-use crate::disk::{Disk, File, Found, Inode, Stat, WINDOW_BYTES, Window};
+use super::wiped::{is_being_wiped, is_random};
+use super::{Now, Slot, Tail};
+use crate::disk::{Disk, File, Found, Inode, WINDOW_BYTES, Window};
 use crate::generation::{Generation, GenerationId, Phase, escaped};
 use crate::period::Period;
 use crate::prefix::Prefix;
@@ -25,8 +26,6 @@ use crate::prefix::Prefix;
 /// The name by which users of log-sidecar select the log lines of this module.
 const LOG_TARGET: &str = "log_sidecar::tail::strangers";
 
-/// Time within which a program like `shred` is expected to overwrite a file and delete it.
-const WIPED_TIMEOUT: Duration = Duration::from_secs(5);
 /// A file whose comparison with a log has not ended after this time is saved as a new log.
 const COMPARISON_TIMEOUT: Duration = Duration::from_hours(1);
 
@@ -533,10 +532,4 @@ impl<D: Disk> Tail<D> {
         generation.id.round = self.next_round(&generation, now);
         generation
     }
-}
-
-/// Whether a program like `shred` is probably overwriting this file before it deletes it. Other files with
-/// random bytes are saved when they have not changed for a while.
-fn is_being_wiped(file: &impl File, stat: &Stat, now: Now) -> bool {
-    stat.modified_at.convert() + WIPED_TIMEOUT > now.wall && is_random(file)
 }

@@ -74,6 +74,10 @@ impl<D: Disk> Tail<D> {
                 sequence = Some(self.order_before_original(&found, next, now));
             }
             if let Some(unidentified) = self.unidentified_files.get_mut(&found.stat.inode) {
+                if std::mem::take(&mut unidentified.awaits_match) {
+                    unidentified.found.stream = found.stream;
+                    unidentified.found.dir = found.dir;
+                }
                 // Rotation may have renamed it again.
                 unidentified.found.path = found.path;
                 unidentified.found.stat = found.stat;
@@ -132,11 +136,19 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Forgets the empty unidentified files that no search has found. A deleted file with content may be all that is
+    /// Forgets the empty and the wiped files that no search has found. A deleted file with content may be all that is
     /// left of a log.
     fn forget_vanished_files(&mut self, inodes: &BTreeSet<Inode>, now: Now) {
         let is_vanished = |inode: &Inode, _: &_| !inodes.contains(inode);
         for inode in self.unidentified_files.select(is_vanished) {
+            if self
+                .unidentified_files
+                .get(&inode)
+                .is_some_and(|it| it.awaits_match)
+            {
+                self.unidentified_files.remove(&inode);
+                continue;
+            }
             self.locate_closed_unidentified(inode);
             if let Some(unidentified) = self.unidentified_files.get(&inode)
                 && !unidentified.has_content()

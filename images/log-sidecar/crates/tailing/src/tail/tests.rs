@@ -5,6 +5,7 @@ mod closing;
 mod copytruncate;
 mod growth;
 mod line_ends;
+mod shred;
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -36,7 +37,7 @@ struct Files(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     /// Text and time of the last write.
-    texts: BTreeMap<PathBuf, (String, u64)>,
+    texts: BTreeMap<PathBuf, (Vec<u8>, u64)>,
     /// Number of `stat` calls on single files.
     stat_calls: usize,
     open_max: Option<usize>,
@@ -72,7 +73,7 @@ impl Files {
             .texts
             .entry(Path::new("/logs").join(name))
             .or_default();
-        file.0.push_str(text);
+        file.0.extend(text.as_bytes());
         file.1 = wall_ms * 1_000_000;
     }
 
@@ -84,12 +85,12 @@ impl Files {
             .remove(&Path::new("/logs").join(name))
             .unwrap_or_default()
             .0;
-        self.write(copy, &text, wall_ms);
+        self.write(copy, str::from_utf8(&text).unwrap(), wall_ms);
         self.write(name, "", wall_ms);
     }
 }
 
-fn stat(path: &Path, (text, modified_ns): &(String, u64)) -> Stat {
+fn stat(path: &Path, (text, modified_ns): &(Vec<u8>, u64)) -> Stat {
     let number = Digest::of(path.as_os_str().as_encoded_bytes()).short();
     let inode = Inode {
         device: 1,
@@ -136,7 +137,7 @@ impl Disk for Files {
             .texts
             .iter()
             .filter(|(path, _)| !state.unlinked.contains(path));
-        let neighbour = |(path, file): (&PathBuf, &(String, u64))| Neighbour {
+        let neighbour = |(path, file): (&PathBuf, &(Vec<u8>, u64))| Neighbour {
             path: path.clone(),
             number: stat(path, file).inode.number,
         };
@@ -158,7 +159,9 @@ impl Disk for Files {
     }
 
     fn open(&self, path: &Path) -> io::Result<Open> {
-        let exists = self.0.lock().texts.contains_key(path);
+        self.count_access();
+        let state = self.0.lock();
+        let exists = state.texts.contains_key(path) && !state.unlinked.iter().any(|it| it == path);
         exists
             .then(|| Open(self.clone(), path.to_owned()))
             .ok_or(io::ErrorKind::NotFound.into())
@@ -181,8 +184,12 @@ impl File for Open {
         state.stat_calls += 1;
         let there = state.texts.get(&self.1).map(|file| stat(&self.1, file));
         let links = u32::from(there.is_some() && !state.unlinked.contains(&self.1));
+        let text = state.texts.get(&self.1).map_or(&[][..], |file| &file.0);
+        let zeros = text.iter().rev().take_while(|byte| **byte == 0).count();
         Ok(Stat {
             links,
+            size: (text.len() - zeros) as u64,
+            has_padding: zeros > 0,
             ..there.unwrap_or_default()
         })
     }
@@ -193,7 +200,7 @@ impl File for Open {
         let text = state
             .texts
             .get(&self.1)
-            .map(|file| file.0.as_bytes())
+            .map(|file| file.0.as_slice())
             .unwrap_or_default();
         let rest = text
             .get(usize::try_from(offset).unwrap()..)

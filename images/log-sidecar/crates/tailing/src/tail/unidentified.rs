@@ -29,6 +29,8 @@ pub(super) struct UnidentifiedFile<F> {
     pub(super) is_proven_copy: bool,
     /// The first window of the file at the last check, if no log seemed to have its content; see `erased`.
     pub(super) unclaimed_head: Option<Window>,
+    /// Whether the file is forgotten unless the next search finds it; see `wiped`.
+    pub(super) awaits_match: bool,
 }
 
 impl<F> UnidentifiedFile<F> {
@@ -45,6 +47,7 @@ impl<F> UnidentifiedFile<F> {
             copy_of: None,
             is_proven_copy: false,
             unclaimed_head: None,
+            awaits_match: false,
         }
     }
 
