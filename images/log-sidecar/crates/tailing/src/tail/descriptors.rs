@@ -145,6 +145,10 @@ impl<D: Disk> Tail<D> {
         let Some(unidentified) = self.unidentified_files.get_mut(&inode) else {
             return false;
         };
+        let was_missing = unidentified.stat.unclear && unidentified.ticket.is_none();
+        if was_missing && file.is_some() && inode.born_at == WallNs::ZERO {
+            unidentified.reappeared_at = Some(self.scans.count());
+        }
         unidentified.looked_at = now.monotonic;
         unidentified.ticket = ticket;
         if !is_unchanged && file.is_some() {

@@ -13,7 +13,7 @@ use super::ignored::Ignored;
 use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Followed, Log, State};
-use super::names::file_name;
+use super::names::{file_name, numbered_original};
 use super::opening::read_opening;
 use super::unidentified::UnidentifiedFile;
 use super::wiped::{is_being_wiped, is_random};
@@ -127,6 +127,10 @@ impl<D: Disk> Tail<D> {
                 self.scans.request();
                 Identity::ProbablyNew
             }
+            Identity::New if self.may_precede_original(&unidentified) => {
+                self.scans.request();
+                Identity::ProbablyNew
+            }
             Identity::New if self.was_found_old(&unidentified, now) => {
                 self.ignored.insert(inode, Ignored::Compared);
                 return;
@@ -170,6 +174,15 @@ impl<D: Disk> Tail<D> {
                 self.unidentified_files.insert(inode, unidentified);
             }
         }
+    }
+
+    /// Whether a file may be a new copy with the inode number of an older file. Its original is then unknown until a
+    /// whole search has run since it was opened.
+    fn may_precede_original(&self, unidentified: &UnidentifiedFile<D::File>) -> bool {
+        let is_recent = |scans| self.scans.since(scans) < 2;
+        let name = file_name(&unidentified.found.path);
+        unidentified.reappeared_at.is_some_and(is_recent)
+            && numbered_original(name).next().is_some()
     }
 
     /// Whether a program may still write to an empty file that was deleted, or has a name that no pattern matches.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use timestamps::MonotonicMs;
 
+use super::scans::ScanCount;
 use super::tickets::Ticket;
 use super::{Now, Slot};
 use crate::disk::{File, Found, Stat, Window, Writers};
@@ -31,6 +32,8 @@ pub(super) struct UnidentifiedFile<F> {
     pub(super) unclaimed_head: Option<Window>,
     /// Whether the file is forgotten unless the next search finds it; see `wiped`.
     pub(super) awaits_match: bool,
+    /// When the file was opened after it had been missing, if another file may have got its inode number meanwhile.
+    pub(super) reappeared_at: Option<ScanCount>,
 }
 
 impl<F> UnidentifiedFile<F> {
@@ -48,6 +51,7 @@ impl<F> UnidentifiedFile<F> {
             is_proven_copy: false,
             unclaimed_head: None,
             awaits_match: false,
+            reappeared_at: None,
         }
     }
 
