@@ -446,6 +446,7 @@ fn seeds_that_found_duplicates_pass() {
         (9_905, Some(Extra::OldArchive)),
         (13_995, Some(Extra::OldArchive)),
         (700_499, Some(Extra::Logrotate)),
+        (700_797, Some(Extra::Logrotate)),
     ] {
         play(seed, life_of(seed, extra), None, false);
     }

@@ -376,6 +376,14 @@ impl<F> Log<F> {
         }
     }
 
+    /// Whether the log has nothing to seal, and only records what earlier logs have saved of its file. Ending it would
+    /// drop that record, and a copy of the file would be saved again.
+    pub(super) fn only_marks_saved(&self) -> bool {
+        let generation = &self.generation;
+        let has_loss = !generation.gaps.is_empty() || self.has_unrecorded_loss();
+        generation.saved > 0 && generation.objects == 0 && !has_loss
+    }
+
     /// Unsaved bytes of a deleted file. They take space on the disk only because this process has it open.
     pub(super) fn pinned(&self) -> u64 {
         match self.state {
