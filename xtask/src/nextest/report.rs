@@ -9,6 +9,8 @@ use testing::skip;
 
 /// How many of the slowest tests are listed.
 const SLOWEST: usize = 20;
+/// How many lines of a failed test's panic are repeated.
+const PANIC_LINES: usize = 8;
 
 /// The results of all tests of a run, the slowest first.
 pub(crate) struct Report(Vec<Case>);
@@ -38,6 +40,8 @@ struct Case {
     error: Option<IgnoredAny>,
     #[serde(default, rename = "system-out")]
     output: String,
+    #[serde(default, rename = "system-err")]
+    error_output: String,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -61,7 +65,7 @@ impl Report {
         Ok(Self(cases))
     }
 
-    /// Lines with the slowest tests, and with each test that was skipped.
+    /// Lines with the slowest tests, and with the reason of each test that was skipped or has failed.
     pub(super) fn details(&self) -> String {
         let mut text = "\nThe slowest tests:\n".to_owned();
         // Writing to a string cannot fail.
@@ -74,9 +78,11 @@ impl Report {
         }
         for case in &self.0 {
             let Case { binary, name, .. } = case;
-            if let Outcome::Skipped { reason } = case.outcome() {
-                let _ = writeln!(text, "skipped: {binary} {name}: {reason}");
-            }
+            let _ = match case.outcome() {
+                Outcome::Passed => Ok(()),
+                Outcome::Failed => write!(text, "failed: {binary} {name}\n{}", case.panic()),
+                Outcome::Skipped { reason } => writeln!(text, "skipped: {binary} {name}: {reason}"),
+            };
         }
         text
     }
@@ -107,6 +113,17 @@ impl Report {
 // === impl Case ===
 
 impl Case {
+    /// The place and the first lines of the test's first panic, indented.
+    fn panic(&self) -> String {
+        self.error_output
+            .lines()
+            .skip_while(|line| !line.contains(" panicked at "))
+            .take_while(|line| *line != "stack backtrace:")
+            .take(PANIC_LINES)
+            .flat_map(|line| ["    ", line, "\n"])
+            .collect()
+    }
+
     /// For nextest, a test that has skipped itself has passed.
     fn outcome(&self) -> Outcome<'_> {
         if self.failure.is_some() || self.error.is_some() {
@@ -126,6 +143,20 @@ impl Case {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failed_test_is_listed_with_its_panic() {
+        let junit = r#"<testsuites><testsuite><testcase name="red" classname="a::it" time="2.0">
+            <failure/><system-err>a line of a server
+thread 'red' panicked at a.rs:1:2:
+1 &lt; 2
+stack backtrace:
+   0: main</system-err></testcase></testsuite></testsuites>"#;
+
+        let details = Report::parse(junit).unwrap().details();
+        let expected = "failed: a::it red\n    thread 'red' panicked at a.rs:1:2:\n    1 < 2\n";
+        assert!(details.ends_with(expected), "{details}");
+    }
 
     #[test]
     fn a_test_that_skips_itself_is_counted_and_named_as_skipped() {
