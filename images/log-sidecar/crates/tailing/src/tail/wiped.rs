@@ -11,6 +11,8 @@ use crate::disk::{Disk, File, Found, Stat};
 
 /// Time within which a program like `shred` is expected to overwrite a file and delete it.
 const WIPED_TIMEOUT: Duration = Duration::from_secs(5);
+/// Random bytes may end with a few zeros, which the size of a file leaves out as padding.
+const RANDOM_ZEROS_MAX: u64 = 4;
 
 impl<D: Disk> Tail<D> {
     /// Keeps the file of a wiped log open until the next search shows whether a pattern matches its name.
@@ -25,8 +27,12 @@ impl<D: Disk> Tail<D> {
 
 /// Whether all `log_bytes` of a log were overwritten with random bytes.
 pub(super) fn is_wiped(file: &impl File, stat: &Stat, log_bytes: u64) -> bool {
-    // Random bytes may end with a zero, which the size leaves out as padding.
-    (stat.size >= log_bytes || stat.has_padding) && is_random(file)
+    let zeros = if stat.has_padding {
+        RANDOM_ZEROS_MAX
+    } else {
+        0
+    };
+    stat.size + zeros >= log_bytes && is_random(file)
 }
 
 /// Whether a program like `shred` is probably overwriting this file before it deletes it. Other files with

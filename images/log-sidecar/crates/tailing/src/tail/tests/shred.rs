@@ -110,3 +110,15 @@ fn random_bytes_that_stay_are_saved_only_if_a_pattern_matches_their_file() {
         );
     }
 }
+
+#[test]
+fn a_truncated_log_with_binary_records_is_saved_while_it_grows() {
+    const RECORD: &[u8] = b"\x01\x02\xff\x03 a record\n\0";
+    let (files, store, mut tail) = saved_log();
+    for second in 3..30 {
+        let file = (RECORD.repeat(second as usize), second * 1_000_000_000);
+        files.0.lock().texts.insert("/logs/a.log".into(), file);
+        save(&mut tail, &store, at(second));
+    }
+    assert!(saved_bytes(&store) >= LINE.len() * LINES + 20 * RECORD.len());
+}
