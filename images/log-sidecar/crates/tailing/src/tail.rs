@@ -758,6 +758,7 @@ impl<D: Disk> Tail<D> {
             }
             Outcome::Lost => {
                 log.generation.intent = None;
+                self.compare_copies_again(slot, now);
                 self.write(slot);
             }
             Outcome::Conflict => {

@@ -13,6 +13,7 @@ use super::ignored::Ignored;
 use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Followed, Log, State};
+use super::lookup::Key;
 use super::names::{file_name, numbered_original};
 use super::opening::read_opening;
 use super::unidentified::UnidentifiedFile;
@@ -307,6 +308,29 @@ impl<D: Disk> Tail<D> {
         matches!(log.state, State::Missing(_))
             && copy.path != log.generation.path
             && (own.is_some_and(is_undecided) || self.scans.will_check(log.generation.inode))
+    }
+
+    /// Withdraws what an upload that never arrived has proved about the copies of a missing log. The log may now
+    /// continue in a file with other lines after the saved ones.
+    pub(super) fn compare_copies_again(&mut self, slot: Slot, now: Now) {
+        self.update_lists(now);
+        let saved = match self.logs.get(&slot) {
+            Some(log) if matches!(log.state, State::Missing(_)) => log.generation.saved,
+            _ => return,
+        };
+        let copies = self
+            .unidentified_files
+            .with_hash(Key::CopyOf(slot).hashed());
+        for inode in copies.collect::<Vec<_>>() {
+            if let Some(copy) = self.unidentified_files.get_mut(&inode)
+                && let Some((original, size)) = copy.copy_of
+                && original == slot
+                && size > saved
+            {
+                copy.copy_of = None;
+                copy.is_proven_copy = false;
+            }
+        }
     }
 
     /// Decides about a file that was found to be a copy before.
