@@ -447,6 +447,7 @@ fn seeds_that_found_duplicates_pass() {
         (13_995, Some(Extra::OldArchive)),
         (700_499, Some(Extra::Logrotate)),
         (700_797, Some(Extra::Logrotate)),
+        (703_365, Some(Extra::FewDescriptors)),
         (703_445, Some(Extra::Logrotate)),
     ] {
         play(seed, life_of(seed, extra), None, false);

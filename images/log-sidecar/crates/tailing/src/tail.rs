@@ -460,6 +460,7 @@ impl<D: Disk> Tail<D> {
         if log.is_some_and(|log| self.is_closed_and_unchanged(log)) {
             return self.note_look(slot, now);
         }
+        let may_be_copy = log.is_some_and(Log::may_reopen_as_copy);
         let Some(file) = self.reopen(slot, now) else {
             return;
         };
@@ -471,6 +472,7 @@ impl<D: Disk> Tail<D> {
         };
         let stat = file.stat().ok();
         let observation = match (&stat, log.state.followed()) {
+            (Some(stat), Some(_)) if may_be_copy && stat.size > 0 => Observation::Replaced,
             (Some(stat), Some(followed)) if !stat.unclear => {
                 log.observe(followed, &file, stat, budget_bytes, now.monotonic)
             }

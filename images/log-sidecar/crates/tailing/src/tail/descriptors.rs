@@ -281,9 +281,7 @@ impl<D: Disk> Tail<D> {
         let may_close = log.state.followed().is_some_and(|it| it.file().is_some())
             && log.proof == Proof::Unchecked
             && log.grown_at + ROTATED_OPEN_FOR <= now.monotonic;
-        // An empty file without a birth time could not be told from the next file with its inode number.
-        let is_recognisable = log.generation.inode.born_at > WallNs::ZERO || log.end() > 0;
-        if !may_close || !is_recognisable || !self.needs_no_descriptor(log, now) {
+        if !may_close || !log.is_recognisable() || !self.needs_no_descriptor(log, now) {
             return;
         }
 
@@ -372,6 +370,19 @@ impl<D: Disk> Tail<D> {
 }
 
 // === impl Log ===
+
+impl<F: File> Log<F> {
+    /// An empty file without a birth time cannot be told from the next file with its inode number.
+    fn is_recognisable(&self) -> bool {
+        self.generation.inode.born_at > WallNs::ZERO || self.end() > 0
+    }
+
+    /// Whether rotation may have replaced the log's closed file unnoticed with a copy of another log.
+    pub(super) fn may_reopen_as_copy(&self) -> bool {
+        let is_closed = self.state.followed().is_some_and(|it| it.file().is_none());
+        is_closed && !self.is_recognisable() && self.is_rotated()
+    }
+}
 
 impl<F> Log<F> {
     /// The place of the log's file in the order of closing. `None` if no file is open.
