@@ -138,6 +138,10 @@ fn files_of_several_hosts_have_names_of_their_own() {
     let here = Rig::new("");
     let there = here.beside();
     let processes = [&here, &there].map(Rig::start);
+    // A host that lists the store after the other's upload takes the next number. This line follows the listing.
+    for process in &processes {
+        process.logged("tested the store");
+    }
     here.write("a.log", "here\n");
     there.write("a.log", "there\n");
     for (rig, process) in [&here, &there].into_iter().zip(processes) {
