@@ -39,10 +39,10 @@ x-worker: &worker
     timeout: 5s
     retries: 30
 
+# The queue needs no pod. Each service resets `network_mode` itself: Compose before 5.1.4 ignores `!reset` in an anchor.
 x-queue: &queue
   extends: {file: sidecars/workqueue-worker.yml, service: workqueue-worker}
-  # No application runs beside the queue, so it needs no pod. Workers find both processes under this name.
-  network_mode: !reset null
+  # Workers find both processes under this name.
   networks: {default: {aliases: [queue]}}
   ports: ["127.0.0.1::8650"]
   environment:
@@ -75,6 +75,7 @@ services:
   # Each process has a volume for its copy of the queue. Both share `data` for large files (`blobs` in the pipeline).
   workqueue-worker-0:
     <<: *queue
+    network_mode: !reset null
     volumes:
       - "queue-0:/workqueue"
       - "data:/data"
@@ -83,6 +84,7 @@ services:
 
   workqueue-worker-1:
     <<: *queue
+    network_mode: !reset null
     volumes:
       - "queue-1:/workqueue"
       - "data:/data"

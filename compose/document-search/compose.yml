@@ -15,9 +15,9 @@ x-program: &program
   cpus: 1.0
   pids_limit: 128
 
+# The queue needs no pod. Each service resets `network_mode` itself: Compose before 5.1.4 ignores `!reset` in an anchor.
 x-queue: &queue
   extends: {file: ../sidecars/workqueue-worker.yml, service: workqueue-worker}
-  network_mode: !reset null
   environment: &queue-settings
     WORKQUEUE_WORKER_URL: http://queue:8650
     WORKQUEUE_WORKER_TOKEN_FILE: /etc/workqueue-worker/tokens
@@ -85,10 +85,12 @@ services:
   # `uploads` submits each new file to the queue, and the worker indexes it. These services need no pod.
   queue:
     <<: *queue
+    network_mode: !reset null
     command: [serve, --listen=0.0.0.0:8650]
     volumes: ["./config:/etc/workqueue-worker:ro", "queue:/workqueue"]
   uploads:
     <<: *queue
+    network_mode: !reset null
     command: [submit, --watch, --include=*.json, /workqueue/uploads]
     healthcheck: {disable: true}
     # User 65532 owns /workqueue in this image. Docker gives the empty volume `data` that owner, so `web` can write to it.
