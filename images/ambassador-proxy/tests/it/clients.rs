@@ -97,7 +97,8 @@ fn redis_py(package: &str) {
 
 #[test]
 fn redis_py_3() {
-    redis_py("redis==3.5.3");
+    // This version imports distutils, which only setuptools provides from Python 3.12 on.
+    redis_py("redis==3.5.3 setuptools==80.9.0");
 }
 
 #[test]
