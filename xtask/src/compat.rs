@@ -13,7 +13,7 @@ use crate::process::chosen_images;
 use crate::steps::Steps;
 use crate::{dist, setup};
 
-const LAST_RELEASE: &str = "5078ef14";
+const LAST_RELEASE: &str = "5867c7e4";
 /// leader-elector can be upgraded from this commit too.
 const FIRST_RELEASE: &str = "e882618";
 const ELECTOR: &str = "leader-elector";

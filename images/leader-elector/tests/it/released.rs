@@ -17,4 +17,5 @@ testing::released!(
     members_changed_killed_in_224771a: "224771a/members-changed-killed",
     named_group_killed_in_5078ef1: "5078ef1/named-group-killed",
     recovered_killed_in_5078ef1: "5078ef1/recovered-killed",
+    batched_renewals_killed_in_5867c7e: "5867c7e/batched-renewals-killed",
 );

@@ -25,4 +25,9 @@ testing::released!(
     holes_killed_in_224771a: "224771a/holes-killed",
     hole_killed_in_5078ef1: "5078ef1/hole-killed",
     hole_no_journal_in_5078ef1: "5078ef1/hole-no-journal",
+    growing_gzip_killed_in_5867c7e: "5867c7e/growing-gzip-killed",
+    stream_changed_killed_in_5867c7e: "5867c7e/stream-changed-killed",
+    time_ranges_gzip_no_journal_in_5867c7e: "5867c7e/time-ranges-gzip-no-journal",
+    time_ranges_killed_in_5867c7e: "5867c7e/time-ranges-killed",
+    write_only_killed_in_5867c7e: "5867c7e/write-only-killed",
 );

@@ -22,4 +22,12 @@ testing::released!(
     reruns_export_in_5078ef1: "5078ef1/reruns-export",
     reruns_killed_in_5078ef1: "5078ef1/reruns-killed",
     reruns_redis_killed_in_5078ef1: "5078ef1/reruns-redis-killed",
+    each_fingerprints_killed_in_5867c7e: "5867c7e/each-fingerprints-killed",
+    make_clean_in_5867c7e: "5867c7e/make-clean",
+    make_killed_in_5867c7e: "5867c7e/make-killed",
+    make_last_call_in_5867c7e: "5867c7e/make-last-call",
+    make_redis_in_5867c7e: "5867c7e/make-redis",
+    shapes_export_in_5867c7e: "5867c7e/shapes-export",
+    shapes_killed_in_5867c7e: "5867c7e/shapes-killed",
+    shapes_redis_killed_in_5867c7e: "5867c7e/shapes-redis-killed",
 );
