@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 use parking_lot::{Condvar, Mutex};
 use serde_json::Value;
 
-use crate::{process_tree, signals, skip, wait};
+use crate::{needs, process_tree, signals, skip, wait};
 
 /// How many lines from the end of a process's log are printed if the test fails.
 const LOG_TAIL_LINES: usize = 40;
@@ -59,12 +59,36 @@ pub fn program_under_test(built: &Path) -> PathBuf {
 }
 
 /// Creates a command with an empty environment. SIGHUP, SIGINT, SIGQUIT and SIGTERM have their default
-/// effect on it, even if the test itself ignores them.
+/// effect on it, even if the test itself ignores them. A program without a directory is a [need](needs) of the test.
 pub fn command(program: impl AsRef<OsStr>, args: &[impl AsRef<OsStr>]) -> Command {
     signals::start_programs_with_defaults();
-    let mut command = Command::new(program);
+    let mut command = Command::new(locate(program.as_ref()));
     command.env_clear().args(args);
     command
+}
+
+/// Without `PATH`, only the programs in `/usr/bin` are found by name. They are preferred, because the shims of version
+/// managers need the environment.
+fn locate(program: &OsStr) -> PathBuf {
+    let name = program.to_string_lossy();
+    if name.contains('/') || Path::new("/usr/bin").join(program).exists() {
+        return program.into();
+    }
+    needs::program(&name)
+}
+
+/// Creates a command for one of our binaries, with a JSON log, and with the management interface on free ports.
+#[must_use]
+pub fn image(binary: &str, args: &[&str]) -> Command {
+    let flags = [
+        "--log-format=json",
+        "--probe-addr=127.0.0.1:0",
+        "--admin-addr=127.0.0.1:0",
+    ];
+    command(
+        program_under_test(binary.as_ref()),
+        &[&flags, args].concat(),
+    )
 }
 
 /// Creates a command that starts `inner` through a wrapper, such as `prlimit --nofile=64`. The wrapper
@@ -113,7 +137,7 @@ impl Child {
         let wrapper = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"];
         let mut attempt = through(&wrapper, &self::command("true", &[""; 0]));
         if !attempt.status().unwrap().success() {
-            skip::because("only root can create namespaces");
+            skip::because(needs::NO_NAMESPACES);
             return None;
         }
 

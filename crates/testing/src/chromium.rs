@@ -40,7 +40,7 @@ impl Browser {
     pub fn open(url: &str) -> Option<Self> {
         let is_installed = Command::new("chromium").arg("--version").output().is_ok();
         if !is_installed {
-            skip::because("chromium is not installed; run `cargo xtask setup`");
+            skip::because("chromium is not installed");
             return None;
         }
 

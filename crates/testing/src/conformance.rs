@@ -2,7 +2,7 @@
 //! behaves.
 //!
 //! Each case runs where it can fail. Cases that depend on the code of an image run once for each image. Cases about
-//! the crate `management` alone run only with its example program; see [`crate::management_conformance!`].
+//! the crate `management` alone run only with `tests/example-image`; see [`crate::management_conformance!`].
 //!
 //! An image declares in its `tests/it/management.rs` how it is started, and [`crate::conformance!`] makes a
 //! test of each case:
@@ -144,7 +144,7 @@ impl Subject {
     }
 }
 
-/// Makes the tests that only depend on the crate `management`, and those that its example program must pass as any
+/// Makes the tests that only depend on the crate `management`, and those that the example image must pass as any
 /// image does.
 #[macro_export]
 macro_rules! management_conformance {

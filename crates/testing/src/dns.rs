@@ -48,12 +48,9 @@ impl NameServer {
             let tcp = TcpListener::bind((address, 53))?;
             Ok((udp, tcp))
         });
-        let can_unshare = Command::new("unshare")
-            .args(["-m", "true"])
-            .status()
-            .is_ok_and(|status| status.success());
-        let (Ok((udp, tcp)), true) = (bound, can_unshare) else {
-            skip::because("only root can use port 53 and mount namespaces");
+        crate::needs::namespaces(&["--mount"]);
+        let Ok((udp, tcp)) = bound else {
+            skip::because("this user may not listen on port 53");
             return None;
         };
 

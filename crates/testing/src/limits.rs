@@ -28,7 +28,7 @@ impl OwnUser {
         let user = Self(FIRST_FREE_USER + std::process::id());
         let mut trial = user.running(&child::command("true", &[""; 0]));
         if !trial.output().unwrap().status.success() {
-            skip::because("only root can start a program as another user");
+            skip::because(crate::needs::NOT_ROOT);
             return None;
         }
         Some(user)

@@ -37,7 +37,9 @@ mod tests {
     use crate::{Child, child, wait};
 
     #[test]
+    #[ignore = "needs setsid; `cargo xtask test` runs it"]
     fn a_dropped_child_takes_its_descendants_with_it() {
+        crate::needs::program("setsid");
         let script = "setsid sh -c 'trap \"\" TERM HUP; echo $$; exec sleep 1000' & wait";
         let parent = Child::start(child::command("sh", &["-c", script]));
         let grandchild = wait::until_some("the grandchild runs", || parent.log().pop());

@@ -1,22 +1,22 @@
 //! Checks a metrics page with `promtool`, the linter of Prometheus.
 
 use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 /// Runs `promtool check metrics`, and returns its exit code and its output. The code is 0 if promtool
 /// has no complaint, and 3 if it can read the page but has complaints.
 ///
 /// # Panics
-/// `promtool` is not installed.
+/// `promtool` cannot be started.
 #[must_use]
 pub fn check(page: &str) -> (Option<i32>, String) {
-    let mut promtool = Command::new("promtool")
+    let mut promtool = crate::needs::command("promtool")
         .args(["check", "metrics"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("promtool is installed (`cargo xtask setup`)");
+        .unwrap();
     promtool
         .stdin
         .take()

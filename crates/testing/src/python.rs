@@ -4,9 +4,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use anyhow::anyhow;
+use anyhow::{Context, anyhow, ensure};
 
-use crate::skip;
+use crate::{needs, skip};
 
 /// Package with Prometheus' client library for Python, whose parser of `OpenMetrics` is strict.
 pub const PROMETHEUS_CLIENT: &str = "prometheus_client==0.27.0";
@@ -38,10 +38,12 @@ const INSTALL: [&str; 4] = [
 /// The package cannot be installed, and the test must not be skipped; see [`skip::because`].
 #[must_use]
 pub fn programs(package: &str) -> Option<PathBuf> {
+    needs::program("python3");
     match install(package) {
         Ok(programs) => Some(programs),
         Err(reason) => {
-            skip::because(format!("{package} could not be installed: {reason}"));
+            println!("{reason}");
+            skip::because(format!("pip could not install {package}"));
             None
         }
     }
@@ -85,7 +87,7 @@ fn once(
     create: impl FnOnce(&Path) -> anyhow::Result<Output>,
 ) -> anyhow::Result<PathBuf> {
     let root = crate::cache_dir().join("python");
-    fs::create_dir_all(&root).unwrap();
+    fs::create_dir_all(&root).with_context(|| format!("cannot create {}", root.display()))?;
     // Tests in other processes may need the same environment at this moment.
     let lock = File::create(root.join(format!("{name}.lock"))).unwrap();
     lock.lock().unwrap();
@@ -94,6 +96,16 @@ fn once(
     let done = environment.join("done");
     // The link to Python is broken if that version was removed from the machine.
     if !done.exists() || !environment.join("bin/python").exists() {
+        // Without a network, pip fails only after minutes. One test of a run waits for that.
+        if let Some(run) = std::env::var_os("NEXTEST_RUN_ID") {
+            let attempt = root.join(format!("{name}.attempt"));
+            let has_failed = fs::read(&attempt).is_ok_and(|id| id == run.as_encoded_bytes());
+            ensure!(
+                !has_failed,
+                "another test of this run could not install {name}"
+            );
+            fs::write(attempt, run.as_encoded_bytes())?;
+        }
         // An interrupted run may have left an incomplete environment.
         let _ = fs::remove_dir_all(&environment);
         create(&environment)?;

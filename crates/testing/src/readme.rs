@@ -26,7 +26,7 @@ pub struct Example {
 }
 
 /// The pages in `docs/IMAGE/` whose commands run on the host, as paths from the root of the repository: `binary.md`, and
-/// then the others by name. `tests/e2e/tests/it/manual.rs` runs the quickstart and the README.
+/// then the others by name. `tests/e2e/tests/containers/manual.rs` runs the quickstart and the README.
 ///
 /// # Panics
 /// The image has no directory in `docs/`.
@@ -98,7 +98,7 @@ pub fn examples_of_page(page: &str) -> Vec<Example> {
 // === impl Example ===
 
 impl Example {
-    /// Whether the commands need Docker. `tests/e2e/tests/it/images.rs` runs their `docker run` lines.
+    /// Whether the commands need Docker. `tests/e2e/tests/containers/images.rs` runs their `docker run` lines.
     #[must_use]
     pub fn needs_container(&self) -> bool {
         self.commands
@@ -147,6 +147,7 @@ pub fn run_in_one_shell(examples: &[Example], program: &str, dir: &Path) -> anyh
         script += &example.commands;
         script += &format!("\n[ $? -eq 0 ]\necho '{END_OF_EXAMPLE}'\n");
     }
+    crate::needs::programs_of(&script);
     let output = child::command("sh", &["-e", "-c", &script])
         .env("PATH", path)
         .current_dir(dir)

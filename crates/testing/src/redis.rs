@@ -4,12 +4,12 @@ mod cluster;
 
 use std::fs;
 use std::net::TcpStream;
-use std::process::Command;
+use std::sync::LazyLock;
 
 use tempfile::TempDir;
 
 pub use self::cluster::Cluster;
-use crate::{Child, child, free_port, wait};
+use crate::{Child, child, free_port, needs, skip, wait};
 
 /// Name under which [`Sentinel`] knows its servers.
 pub const GROUP: &str = "queues";
@@ -36,6 +36,31 @@ pub struct Sentinel {
     _process: Child,
 }
 
+/// The major and minor version of `redis-server`, which is a [need](needs) of the test.
+///
+/// # Panics
+/// The program prints no version.
+#[must_use]
+pub fn version() -> (u32, u32) {
+    static VERSION: LazyLock<(u32, u32)> = LazyLock::new(|| {
+        let output = child::command("redis-server", &["--version"])
+            .output()
+            .unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        let (_, version) = text.split_once("v=").expect(&text);
+        let mut numbers = version.split('.').map(|number| number.parse().unwrap());
+        (numbers.next().unwrap(), numbers.next().unwrap())
+    });
+    *VERSION
+}
+
+/// Skips the test unless `redis-server` has a version that the tests support.
+pub fn require() {
+    if version() < (7, 0) {
+        skip::now("redis-server is older than version 7.0");
+    }
+}
+
 // === impl Redis ===
 
 impl Redis {
@@ -45,6 +70,7 @@ impl Redis {
     /// The server does not start. This holds for all functions of this module.
     #[must_use]
     pub fn start(options: &[&str]) -> Self {
+        require();
         Self::start_program("redis-server", options)
     }
 
@@ -182,7 +208,7 @@ impl Sentinel {
 }
 
 fn query(port: u16, command: &[&str]) -> String {
-    let mut redis_cli = Command::new("redis-cli");
+    let mut redis_cli = needs::command("redis-cli");
     redis_cli.args(["-p", &port.to_string()]).args(command);
     let output = redis_cli.output().unwrap();
     String::from_utf8_lossy(&output.stdout).trim().to_owned()

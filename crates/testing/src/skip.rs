@@ -1,12 +1,19 @@
 //! Skips a test if the machine lacks something that the test needs.
 //!
-//! A running test cannot report to its runner that it was skipped. So it prints a line that begins with [`MARK`] and
+//! A running test cannot report to its runner that it was skipped. So it prints a line with [`MARK`] and
 //! returns, and `cargo xtask test` counts it as skipped instead of passed.
 
 use std::fmt::Display;
+use std::io::Write;
 
-/// Beginning of the line with which a test reports that it was skipped. The reason follows.
+use nix::unistd::Pid;
+
+use crate::process_tree;
+
+/// The words with which a test reports that it was skipped. The reason follows.
 pub const MARK: &str = "this test is skipped: ";
+/// Variable that xtask sets for the tests that it runs.
+pub const UNDER_XTASK: &str = "TEST_UNDER_XTASK";
 
 /// Equipment that even a machine for continuous integration may lack.
 #[derive(Clone, Copy, Debug)]
@@ -19,39 +26,42 @@ pub enum Equipment {
 
 /// Marks the running test as skipped. The caller must return without testing anything.
 ///
+/// The summary counts tests by their reason, so the reason names the missing thing and not the test.
+///
 /// # Panics
-/// The test runs in continuous integration, where a skipped test would be overlooked.
+/// xtask or nextest runs the test in continuous integration, where a skipped test would be overlooked.
 #[track_caller]
 pub fn because(reason: impl Display) {
     assert!(
-        !in_ci(),
+        !is_forbidden(),
         "{reason}; with CI=true, no test may be skipped for this reason"
     );
-    println!("{MARK}{reason}");
+    mark(reason);
 }
 
-/// Whether one of these programs is missing, in which case the running unit test is marked as skipped.
+fn mark(reason: impl Display) {
+    let thread = std::thread::current();
+    let line = format!("{}: {MARK}{reason}\n", thread.name().unwrap_or("a thread"));
+    // `cargo test` would hide the output of `println!`, because the test passes.
+    std::io::stdout().write_all(line.as_bytes()).unwrap();
+}
+
+/// Marks the running test as skipped, and ends it together with the processes that it has started.
 ///
 /// # Panics
-/// As [`because`], but only under nextest: plain `cargo test --lib` must pass with nothing installed.
-#[must_use]
+/// As [`because`]. Also without nextest, since only nextest gives each test a process that can exit.
 #[track_caller]
-pub fn lacks(programs: &[&str]) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_installed = |program: &str| {
-        std::env::split_paths(&path).any(|directory| directory.join(program).is_file())
-    };
-    let Some(missing) = programs.iter().find(|program| !is_installed(program)) else {
-        return false;
-    };
-
-    let reason = format!("{missing} is not installed; `cargo xtask setup` installs it");
-    if std::env::var_os("NEXTEST").is_some() {
-        because(reason);
-    } else {
-        println!("{MARK}{reason}");
+pub fn now(reason: impl Display) -> ! {
+    assert!(
+        is_under_nextest(),
+        "{reason}; `cargo xtask test` installs what it can, and skips the tests that need more"
+    );
+    because(reason);
+    for child in process_tree::children(Pid::this()) {
+        process_tree::kill_all(child);
     }
-    true
+    #[expect(clippy::exit, reason = "a panic would count as a failure")]
+    std::process::exit(0)
 }
 
 /// Marks the running test as skipped, also in continuous integration.
@@ -60,12 +70,22 @@ pub fn for_lack_of(equipment: Equipment) {
         Equipment::KubernetesNode => "a Kubernetes node",
         Equipment::Aarch64Tools => "tools for aarch64",
     };
-    println!("{MARK}it needs {name}");
+    mark(format!("it needs {name}"));
 }
 
 /// Whether the variable `CI` marks this as a CI run.
-fn in_ci() -> bool {
+#[must_use]
+pub fn in_ci() -> bool {
     std::env::var_os("CI").is_some_and(|value| value == "true" || value == "1")
+}
+
+/// Plain `cargo test` passes on any machine, also in the CI of a user.
+fn is_forbidden() -> bool {
+    in_ci() && (is_under_nextest() || std::env::var_os(UNDER_XTASK).is_some())
+}
+
+fn is_under_nextest() -> bool {
+    std::env::var_os("NEXTEST").is_some()
 }
 
 #[cfg(test)]
@@ -78,12 +98,16 @@ mod tests {
     /// Variable with which the tests below make a copy of themselves skip.
     const ROLE: &str = "IS_SKIPPING_COPY";
 
-    /// Runs a test of this module in a new process, in which it skips.
-    fn run_copy(test: &str, ci: &str) -> Output {
+    /// Runs a test of this module in a new process, in which it skips. `runner` is a variable to set.
+    fn run_copy(test: &str, runner: &str, ci: &str) -> Output {
         let test = format!("skip::tests::{test}");
         let program = std::env::current_exe().unwrap();
-        let mut copy = child::command(program, &["--exact", &test, "--nocapture"]);
-        copy.env(ROLE, "1").env("CI", ci).output().unwrap()
+        let mut copy = child::command(program, &["--exact", &test]);
+        copy.env(ROLE, "1")
+            .env(runner, "1")
+            .env("CI", ci)
+            .output()
+            .unwrap()
     }
 
     fn is_marked(output: &Output) -> bool {
@@ -95,10 +119,37 @@ mod tests {
         if std::env::var_os(ROLE).is_some() {
             return because("a tool is missing");
         }
-        for (ci, passes) in [("", true), ("true", false), ("1", false)] {
-            let output = run_copy("a_skipped_test_is_marked_and_fails_in_ci", ci);
-            assert_eq!(output.status.success(), passes, "CI={ci}");
-            assert_eq!(is_marked(&output), passes, "CI={ci}");
+        for (runner, ci, passes) in [
+            ("NEXTEST", "", true),
+            ("NEXTEST", "true", false),
+            (UNDER_XTASK, "1", false),
+            ("CARGO", "true", true),
+        ] {
+            let output = run_copy("a_skipped_test_is_marked_and_fails_in_ci", runner, ci);
+            assert_eq!(output.status.success(), passes, "{runner} CI={ci}");
+            assert_eq!(is_marked(&output), passes, "{runner} CI={ci}");
+        }
+    }
+
+    #[test]
+    fn a_missing_program_ends_the_test() {
+        if std::env::var_os(ROLE).is_some() {
+            let _ = child::command("no-such-program", &["--version"]);
+            panic!("the test went on");
+        }
+        for (runner, ci, passes) in [
+            ("NEXTEST", "", true),
+            ("NEXTEST", "true", false),
+            ("CARGO", "", false),
+        ] {
+            let output = run_copy("a_missing_program_ends_the_test", runner, ci);
+            let printed = String::from_utf8_lossy(&output.stdout);
+            assert!(
+                printed.contains("no-such-program is not installed"),
+                "{printed}"
+            );
+            assert_eq!(output.status.success(), passes, "{runner} CI={ci}");
+            assert_eq!(is_marked(&output), passes, "{runner} CI={ci}");
         }
     }
 
@@ -107,7 +158,7 @@ mod tests {
         if std::env::var_os(ROLE).is_some() {
             return for_lack_of(Equipment::KubernetesNode);
         }
-        let output = run_copy("missing_equipment_is_no_failure_in_ci", "true");
+        let output = run_copy("missing_equipment_is_no_failure_in_ci", "NEXTEST", "true");
         assert!(output.status.success());
         assert!(is_marked(&output));
     }

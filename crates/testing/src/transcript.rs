@@ -19,12 +19,12 @@
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{self, Command, Stdio};
+use std::process::{self, Stdio};
 
 use anyhow::bail;
 use tempfile::TempDir;
 
-use crate::{child, free_ports, wait};
+use crate::{child, free_ports, needs, wait};
 
 /// How many ports the commands of a transcript may use.
 const PORTS: u16 = 20;
@@ -142,10 +142,14 @@ impl Session {
     pub fn new(program: &Path) -> Self {
         let program = child::program_under_test(program);
         let programs = program.parent().unwrap().display();
+        let own_path = std::env::var_os("PATH").unwrap_or_default();
         let session = Self {
             group: ProcessGroup::start(),
             dir: tempfile::tempdir().unwrap(),
-            path: format!("{programs}:/usr/local/bin:/usr/bin:/bin"),
+            path: format!(
+                "{programs}:/usr/local/bin:/usr/bin:/bin:{}",
+                own_path.display()
+            ),
             first_port: free_ports(PORTS),
         };
         fs::create_dir(session.working_dir()).unwrap();
@@ -168,7 +172,13 @@ impl Session {
     pub fn follow(self, transcript: &Path) -> anyhow::Result<()> {
         let text = fs::read_to_string(transcript)
             .unwrap_or_else(|error| panic!("{}: {error}", transcript.display()));
-        for step in steps(&text) {
+        needs::programs_of(FUNCTIONS);
+        let steps = steps(&text);
+        for step in &steps {
+            needs::programs_of(&step.command);
+        }
+
+        for step in steps {
             let printed = self.run(&step.command, transcript.parent().unwrap());
             if printed.lines != step.expected {
                 bail!(self.failure(transcript, &step, &printed));
@@ -256,7 +266,7 @@ impl ProcessGroup {
     /// Starts the first process of the group. It waits for the end of its standard input, which comes
     /// when this process exits or closes it, and then kills the whole group.
     fn start() -> Self {
-        let leader = Command::new("bash")
+        let leader = needs::command("bash")
             .args(["-c", "read -r; kill -KILL 0"])
             .stdin(Stdio::piped())
             .process_group(0)
@@ -289,6 +299,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs bash and curl; `cargo xtask test` runs it"]
     fn commands_see_the_files_functions_and_processes_of_earlier_ones() {
         let transcript = "# A comment.\n$ cat > functions.sh <<END\n> greet() { echo hello; }\n> END\n\
              $ greet; echo $((P + 1 > 1))\nhello\n1\n\
@@ -297,6 +308,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs bash and curl; `cargo xtask test` runs it"]
     fn a_failure_shows_the_command_both_outputs_and_the_logs() {
         let failure = follow("$ echo started >0.log\n$ echo old; echo why >&2\nnew\n")
             .unwrap_err()
@@ -313,6 +325,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs bash and curl; `cargo xtask test` runs it"]
     fn background_processes_are_killed_at_the_end() {
         let pid_file = tempfile::NamedTempFile::new().unwrap();
         let pid_path = pid_file.path().display();

@@ -66,9 +66,7 @@ impl Chart {
             charts.push(chart);
         }
         if charts.is_empty() {
-            testing::skip::because(
-                "Helm is not installed; `cargo xtask setup` installs it with micromamba",
-            );
+            testing::skip::because("helm is not installed");
         }
         Ok(charts)
     }

@@ -11,7 +11,6 @@ mod schemas;
 mod text;
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::LazyLock;
 
 /// The root directory of the workspace.
@@ -31,7 +30,7 @@ fn files() -> Vec<String> {
 }
 
 fn list_files() -> Vec<String> {
-    let output = Command::new("git")
+    let output = testing::needs::command("git")
         .args(["ls-files", "--cached", "--others", "--exclude-standard"])
         .current_dir(root())
         .output()

@@ -18,13 +18,40 @@ fn every_document_has_one_title() {
 }
 
 #[test]
-fn no_test_is_ignored() {
+fn an_ignored_test_says_what_it_needs() {
     for path in files().iter().filter(|path| path.ends_with(".rs")) {
-        let is_ignored = |line: &str| line.trim_start().starts_with("#[ignore");
-        assert!(
-            !read(path).lines().any(is_ignored),
-            "{path}: no command runs ignored tests"
-        );
+        for line in read(path).lines().map(str::trim) {
+            assert!(
+                !line.starts_with("#[ignore") || line.starts_with("#[ignore = \"needs "),
+                "{path}: only a unit test that needs another program may be ignored"
+            );
+        }
+    }
+}
+
+#[test]
+fn integration_tests_ask_for_their_programs() {
+    const ALWAYS_INSTALLED: [&str; 8] = [
+        "cp",
+        "grep",
+        "id",
+        "mkfifo",
+        "sh",
+        "sha256sum",
+        "sleep",
+        "true",
+    ];
+    let is_test = |path: &&String| {
+        path.starts_with("images/") && path.contains("/tests/it/") && path.ends_with(".rs")
+    };
+    for path in files().iter().filter(is_test) {
+        for rest in read(path).split("Command::new(\"").skip(1) {
+            let (program, _) = rest.split_once('"').expect("a string literal");
+            assert!(
+                ALWAYS_INSTALLED.contains(&program),
+                "{path}: start {program} with `testing::needs::command`"
+            );
+        }
     }
 }
 

@@ -59,8 +59,8 @@ fn assert_each_series_once(page: &str) {
     }
 }
 
-/// The generated tables in the image's reference page are up to date. The tables of the example program of
-/// `management` are in `docs/operate/reference.md`.
+/// The generated tables in the image's reference page are up to date. The tables of the example image
+/// are in `docs/operate/reference.md`.
 ///
 /// # Panics
 /// A table is outdated.

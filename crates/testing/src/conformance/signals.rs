@@ -92,9 +92,10 @@ pub fn signal_to_pid_1(subject: &Subject) {
 /// # Panics
 /// The process does not exit with exit code 0.
 pub fn signal_while_a_name_is_looked_up(subject: &Subject) {
+    crate::needs::namespaces(&["--mount"]);
     let instance = subject.instance_with("nobody.example");
     let Ok(dns_server) = UdpSocket::bind((instance.probe.ip(), 53)) else {
-        return skip::because("only root can use port 53");
+        return skip::because("this user may not listen on port 53");
     };
     dns_server.set_nonblocking(true).unwrap();
     let file = instance.dir.path().join("resolv.conf");

@@ -1,7 +1,5 @@
 //! A Redis Cluster whose nodes can fail and hand over their keys.
 
-use std::process::Command;
-
 use super::Redis;
 use crate::{free_port, python, wait};
 
@@ -24,7 +22,7 @@ impl Cluster {
         let nodes = (0..NODES).map(|_| start_node()).collect();
         let cluster = Self { nodes };
 
-        let mut create = Command::new("redis-cli");
+        let mut create = crate::needs::command("redis-cli");
         create.args(["--cluster", "create"]);
         create.args(cluster.addresses());
         create.args(["--cluster-replicas", "1", "--cluster-yes"]);

@@ -119,6 +119,10 @@ fn redis_py_newest() {
 
 #[test]
 fn phpredis() {
+    testing::needs::package(
+        "php-redis",
+        testing::needs::command("php").args(["--ri", "redis"]),
+    );
     let setting = setting();
     let ports = [setting.plain, setting.secret];
     run_with(Path::new("php"), "redis_client.php", &ports);
@@ -126,6 +130,10 @@ fn phpredis() {
 
 #[test]
 fn redis_rb() {
+    testing::needs::package(
+        "ruby-redis",
+        testing::needs::command("ruby").args(["-e", "require 'redis'"]),
+    );
     let setting = setting();
     let ports = [setting.plain, setting.secret];
     run_with(Path::new("ruby"), "redis_client.rb", &ports);
@@ -140,7 +148,7 @@ fn pymemcache() {
 #[test]
 fn libmemcached() {
     let setting = setting();
-    let mut command = Command::new("memccapable");
+    let mut command = testing::needs::command("memccapable");
     command.args([
         "-h",
         "127.0.0.1",

@@ -7,7 +7,7 @@ use tempfile::tempdir;
 use testing::{child, free_port};
 
 use crate::inits::{self, Init::OwnWithInterface, Outcome};
-use crate::wrapped::{Wrapped, is_installed, pid_in, read};
+use crate::wrapped::{Wrapped, pid_in, read};
 
 const HOOKS: [&str; 3] = [
     "--save-dir=state",
@@ -99,9 +99,7 @@ fn without_a_dir_the_hook_is_just_run() {
 
 #[test]
 fn redis_keeps_a_write_that_follows_the_save_with_the_hooks_of_the_recipes() {
-    if !is_installed("redis-server") {
-        return;
-    }
+    testing::needs::program("redis-server");
     let dir = tempdir().unwrap();
     let dir = dir.path();
     let port = free_port().to_string();

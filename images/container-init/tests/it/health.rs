@@ -193,9 +193,8 @@ fn the_open_port_does_not_show_the_arguments_of_a_check() {
 
 #[test]
 fn checks_and_local_hooks_accept_a_self_signed_certificate_for_another_name() {
-    if !crate::wrapped::is_installed("openssl") || !crate::wrapped::is_installed("python3") {
-        return;
-    }
+    testing::needs::program("openssl");
+    testing::needs::program("python3");
     let dir = tempdir().unwrap();
     let script = r#"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=app.example \
                         -keyout key.pem -out certificate.pem && cat key.pem certificate.pem > both.pem &&

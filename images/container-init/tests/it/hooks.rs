@@ -9,7 +9,7 @@ use tempfile::tempdir;
 use testing::server::Server;
 use testing::{child, free_port, http, wait};
 
-use crate::wrapped::{BINARY, Wrapped, is_installed, pid_in, read, state_of};
+use crate::wrapped::{BINARY, Wrapped, pid_in, read, state_of};
 
 /// A program that adds `stop` to the file `events` when it gets SIGTERM, and then ends.
 const NOTES_ITS_STOP: &str =
@@ -136,9 +136,7 @@ fn a_preemption_kills_a_program_that_ignores_sigterm() {
 
 #[test]
 fn redis_keeps_its_data_although_it_writes_no_file() {
-    if !is_installed("redis-server") {
-        return;
-    }
+    testing::needs::program("redis-server");
     let dir = tempdir().unwrap();
     let port = free_port().to_string();
     let save = format!("--save=exec:redis-cli -p {port} --rdb -");

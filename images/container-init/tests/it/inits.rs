@@ -6,7 +6,6 @@ use std::ffi::OsStr;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::LazyLock;
 
 use testing::child;
 
@@ -190,20 +189,12 @@ pub(crate) fn under_shell(script: &str, command: &Command) -> Outcome {
     as_process_1(&child::through(&["sh", "-c", script, "sh"], command))
 }
 
-/// Whether this machine can run the scenarios. If not, the test is skipped.
-pub(crate) fn can_run() -> bool {
-    static CAN_RUN: LazyLock<bool> = LazyLock::new(|| {
-        let mut python = child::command("python3", &["-c", ""]);
-        python.env("PATH", PATH);
-        ORIGINALS.iter().all(|init| init.path().exists())
-            && as_process_1(&python).exit_code == Some(0)
-    });
-    if !*CAN_RUN {
-        testing::skip::because(
-            "it needs root, python3, tini, dumb-init and catatonit; run `cargo xtask setup`",
-        );
+/// Skips the test unless this machine can run the scenarios.
+pub(crate) fn require_originals() {
+    for program in ["tini", "dumb-init", "catatonit", "python3"] {
+        testing::needs::file(format!("/usr/bin/{program}"), program);
     }
-    *CAN_RUN
+    testing::needs::namespaces(&["--pid", "--fork", "--mount-proc"]);
 }
 
 /// Checks that a scenario has the same result under all these inits.
@@ -220,9 +211,7 @@ pub(crate) fn compare(
     differences: &[(Difference, &[Init], &str)],
     scenario: impl Fn(Init) -> Outcome + Sync,
 ) {
-    if !can_run() {
-        return;
-    }
+    require_originals();
     let scenario = &scenario;
     let outcomes: Vec<Outcome> = std::thread::scope(|scope| {
         let runs: Vec<_> = inits

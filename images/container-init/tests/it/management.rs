@@ -29,9 +29,9 @@ macro_rules! conformance_of {
     ($module:ident, $tool:literal, $setup:ident $(, $case:ident)*) => {
         mod $module {
             testing::conformance!(
-                match crate::wrapped::is_installed($tool) {
-                    true => super::subject(super::$setup),
-                    false => return,
+                {
+                    testing::needs::program($tool);
+                    super::subject(super::$setup)
                 };
                 forced_shutdown
                 pause_that_ends_by_itself

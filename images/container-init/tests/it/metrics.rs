@@ -7,7 +7,7 @@ use tempfile::tempdir;
 use testing::server::Server;
 use testing::{free_port, http, promtool, python, wait};
 
-use crate::wrapped::{Wrapped, is_installed, pid_in};
+use crate::wrapped::{Wrapped, pid_in};
 
 const MEASURED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/programs/measured.py");
 /// Prints the names of all series in a file, which it reads with the strict parser for `OpenMetrics`.
@@ -93,9 +93,7 @@ fn a_page_that_is_not_metrics_is_left_out() {
 /// This is the case of tini#130.
 #[test]
 fn a_zombie_whose_parent_lives_is_counted_and_named() {
-    if !is_installed("python3") {
-        return;
-    }
+    testing::needs::program("python3");
     let dir = tempdir().unwrap();
     let script = "import os, time\nprint(os.spawnlp(os.P_NOWAIT, 'true', 'true'), file=open('zombie', 'w'), flush=True)\ntime.sleep(600)";
     let wrapped = Wrapped::ready(dir.path(), &["--", "python3", "-c", script]);

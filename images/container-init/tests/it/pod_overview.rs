@@ -5,7 +5,6 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{self, UnixDatagram};
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::{env, fs};
 
@@ -62,7 +61,7 @@ fn is_in_own_network(test: &str) -> bool {
         return true;
     }
     let unshare = || {
-        let mut command = Command::new("unshare");
+        let mut command = testing::needs::command("unshare");
         command.args([
             "--net",
             "sh",
@@ -72,10 +71,8 @@ fn is_in_own_network(test: &str) -> bool {
         ]);
         command
     };
-    if !unshare().arg("true").status().unwrap().success() {
-        testing::skip::because("only root can create namespaces");
-        return false;
-    }
+    testing::needs::program("ip");
+    testing::needs::namespaces(&["--net"]);
 
     let mut again = unshare();
     again.arg(env::current_exe().unwrap()).env(VARIABLE, "1");

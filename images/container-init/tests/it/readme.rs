@@ -1,4 +1,4 @@
-//! Runs the commands that the manual shows, and compares what they print. `tests/e2e/tests/it/container_init.rs` runs
+//! Runs the commands that the manual shows, and compares what they print. `tests/e2e/tests/containers/container_init.rs` runs
 //! those that need Docker.
 
 use std::fs;

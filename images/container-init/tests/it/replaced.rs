@@ -292,9 +292,7 @@ fn signals_may_be_written_in_more_ways() {
 
 #[test]
 fn catatonit_without_a_program_waits_for_a_stop_signal() {
-    if !inits::can_run() {
-        return;
-    }
+    inits::require_originals();
     for init in CATATONIT {
         for signal in [Signal::SIGINT, Signal::SIGTERM] {
             let mut container = Child::start_contained(&init.with_words(&["-P"])).unwrap();

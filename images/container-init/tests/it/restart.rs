@@ -45,10 +45,9 @@ fn leftovers_end_before_the_restart() {
 
 #[test]
 fn a_server_that_goes_to_the_background_gets_a_hint() {
-    if inits::can_run() {
-        let messages = Init::Own.script(&[], "sleep 600 &").messages;
-        assert!(messages.contains("keep it in the foreground"), "{messages}");
-    }
+    inits::require_originals();
+    let messages = Init::Own.script(&[], "sleep 600 &").messages;
+    assert!(messages.contains("keep it in the foreground"), "{messages}");
 }
 
 #[test]
@@ -84,9 +83,7 @@ fn has_run(container: &Child) -> bool {
 
 #[test]
 fn the_program_starts_when_the_service_responds() {
-    if !inits::can_run() {
-        return;
-    }
+    inits::require_originals();
     for init in OWN {
         let address = testing::free_address();
         let mut container = waiting_container(init, &format!("tcp://{address}"));
@@ -100,9 +97,7 @@ fn the_program_starts_when_the_service_responds() {
 
 #[test]
 fn a_stop_ends_the_wait() {
-    if !inits::can_run() {
-        return;
-    }
+    inits::require_originals();
     for init in OWN {
         let mut container = waiting_container(init, "exec:false");
         container.signal(Signal::SIGTERM);

@@ -10,7 +10,7 @@ use testing::python::{self, checked};
 use testing::server::Server;
 use testing::{Child, Signal, child, free_address, free_port, http, readme, wait};
 
-use crate::wrapped::{BINARY, Wrapped, is_installed};
+use crate::wrapped::{BINARY, Wrapped};
 
 const GUNICORN: &str = "gunicorn==23.0.0";
 const APPLICATION: &str = "
@@ -53,9 +53,7 @@ fn assert_request_survives(
 
 #[test]
 fn nginx_finishes_its_request_and_gets_its_hook_after_either_stop_signal() {
-    if !is_installed("/usr/sbin/nginx") {
-        return;
-    }
+    testing::needs::program("nginx");
     for signal in [Signal::SIGQUIT, Signal::SIGTERM] {
         let dir = tempdir().unwrap();
         let dir = dir.path();
@@ -133,6 +131,7 @@ fn gunicorn_finishes_its_request_even_after_ctrl_c() {
 
 #[test]
 fn postgresql_gets_its_dump_only_into_an_empty_database() {
+    testing::needs::namespaces(&["--map-user=1000"]);
     let Ok(mut versions) = fs::read_dir("/usr/lib/postgresql") else {
         return testing::skip::because("postgresql is not installed");
     };

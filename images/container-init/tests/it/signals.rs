@@ -52,9 +52,7 @@ fn signals_are_passed_on_with_the_interface_and_outside_a_container() {
 
 #[test]
 fn sigterm_from_the_engine_ends_the_program() {
-    if !inits::can_run() {
-        return;
-    }
+    inits::require_originals();
     for init in ALL {
         let command = init.command(&[], &["sh", "-c", "echo ready; exec sleep 600"]);
         let mut container = Child::start_contained(&child::through(&["setsid"], &command)).unwrap();

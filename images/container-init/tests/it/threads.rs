@@ -3,13 +3,11 @@
 use tempfile::tempdir;
 use testing::{free_address, free_port, wait};
 
-use crate::wrapped::{self, PYTHON_SERVICE, Wrapped, is_installed};
+use crate::wrapped::{self, PYTHON_SERVICE, Wrapped};
 
 #[test]
 fn threads_of_python_have_a_state_and_a_cpu_time() {
-    if !is_installed("python3") {
-        return;
-    }
+    testing::needs::program("python3");
     let dir = tempdir().unwrap();
     let script = "import sys, threading, time\nthreading.Thread(target=time.sleep, args=[600]).start()\nsys.stdin.read()";
     let wrapped = Wrapped::ready(dir.path(), &["--", "python3", "-c", script]);
@@ -29,9 +27,7 @@ fn threads_of_python_have_a_state_and_a_cpu_time() {
 
 #[test]
 fn native_stacks_of_redis_name_its_functions() {
-    if !is_installed("redis-server") {
-        return;
-    }
+    testing::needs::program("redis-server");
     let dir = tempdir().unwrap();
     let port = free_port().to_string();
     let ready = format!("--ready=tcp://127.0.0.1:{port}");
@@ -78,32 +74,28 @@ fn assert_dumps(signal: &str, port: u16, program: &[&str], function: &str) {
 
 #[test]
 fn dump_of_a_jvm() {
-    if is_installed("javac") {
-        let port = free_port();
-        let program = wrapped::java_service(port);
-        let program: Vec<&str> = program.iter().map(String::as_str).collect();
-        assert_dumps("QUIT", port, &program, "Service.main");
-    }
+    testing::needs::program("javac");
+    let port = free_port();
+    let program = wrapped::java_service(port);
+    let program: Vec<&str> = program.iter().map(String::as_str).collect();
+    assert_dumps("QUIT", port, &program, "Service.main");
 }
 
 #[test]
 fn dump_of_python() {
-    if is_installed("python3") {
-        let port = free_port();
-        assert_dumps(
-            "USR1",
-            port,
-            &["python3", PYTHON_SERVICE, &port.to_string()],
-            "in serve_clients",
-        );
-    }
+    testing::needs::program("python3");
+    let port = free_port();
+    assert_dumps(
+        "USR1",
+        port,
+        &["python3", PYTHON_SERVICE, &port.to_string()],
+        "in serve_clients",
+    );
 }
 
 #[test]
 fn a_dump_reaches_the_program_behind_a_shell_and_never_ends_it() {
-    if !is_installed("python3") {
-        return;
-    }
+    testing::needs::program("python3");
     let dir = tempdir().unwrap();
     let inner = "import os, signal, time\n\
                  signal.signal(signal.SIGUSR1, lambda *_: print('stacks', flush=True))\n\
@@ -129,9 +121,7 @@ fn a_dump_reaches_the_program_behind_a_shell_and_never_ends_it() {
 /// Prometheus is a Go program that the tests have anyway.
 #[test]
 fn metrics_and_dump_of_a_go_program() {
-    if !is_installed("prometheus") {
-        return;
-    }
+    testing::needs::program("prometheus");
     let dir = tempdir().unwrap();
     std::fs::write(dir.path().join("empty.yml"), "").unwrap();
     let address = free_address();
@@ -151,9 +141,7 @@ fn metrics_and_dump_of_a_go_program() {
 
 #[test]
 fn a_profile_shows_a_busy_program() {
-    if !is_installed("python3") {
-        return;
-    }
+    testing::needs::program("python3");
     let dir = tempdir().unwrap();
     let wrapped = Wrapped::ready(dir.path(), &["--", "python3", "-c", "while True: pass"]);
 

@@ -154,23 +154,14 @@ impl Drop for Wrapped {
     }
 }
 
-/// Whether a program is installed. If not, the test is skipped.
-pub(crate) fn is_installed(program: &str) -> bool {
-    let is_found = child::command("/bin/sh", &["-c", "command -v \"$0\"", program])
-        .output()
-        .unwrap()
-        .status
-        .success();
-    if !is_found {
-        testing::skip::because(format!("{program} is not installed"));
-    }
-    is_found
-}
-
 /// The command line of a JVM that accepts connections on a port. The class is compiled once for all tests.
 pub(crate) fn java_service(port: u16) -> Vec<String> {
     let cache = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let dir = java::classes(Command::new("javac"), &[JAVA_SOURCE.into()], cache);
+    let dir = java::classes(
+        testing::needs::command("javac"),
+        &[JAVA_SOURCE.into()],
+        cache,
+    );
 
     let mut words = [
         "java",

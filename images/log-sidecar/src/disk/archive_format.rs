@@ -136,7 +136,7 @@ fn number(record: &[u8], from: usize, length: usize) -> u64 {
 #[cfg(test)]
 mod tests {
     use std::io::Write;
-    use std::process::{Command, Stdio};
+    use std::process::Stdio;
 
     use flate2::Compression;
     use flate2::write::GzEncoder;
@@ -156,13 +156,11 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs compression programs; `cargo xtask test` runs it"]
     fn archives_of_common_programs_are_read() {
         let programs = ["gzip", "bzip2", "xz", "zstd"];
-        if testing::skip::lacks(&programs) {
-            return;
-        }
         for program in programs {
-            let mut child = Command::new(program)
+            let mut child = testing::needs::command(program)
                 .arg("-c")
                 .stdin(Stdio::piped())
                 .stdout(Stdio::piped())
@@ -196,7 +194,7 @@ mod tests {
             \x20 for name in sys.argv[1:]:\n\
             \x20   zip.writestr(name, 'one\\ntwo\\n')\n\
             sys.stdout.buffer.write(archive.getvalue())";
-        Command::new("python3")
+        testing::needs::command("python3")
             .args(["-c", script])
             .args(files)
             .output()
@@ -205,10 +203,8 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs Python; `cargo xtask test` runs it"]
     fn a_zip_archive_of_one_log_is_read() {
-        if testing::skip::lacks(&["python3"]) {
-            return;
-        }
         assert_eq!(decompressed(&zipped(&["app.log"])).unwrap(), TEXT);
         assert!(decompressed(&zipped(&["a.log", "b.log"])).is_err());
     }

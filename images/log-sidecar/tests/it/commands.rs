@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::process::Command;
 
 use testing::wait;
 
@@ -119,7 +118,7 @@ fn objects_are_read_by_other_programs() {
         let object = rig
             .path("store")
             .join(listed.trim().rsplit(' ').next().unwrap());
-        let read = Command::new(reader[0])
+        let read = testing::needs::command(reader[0])
             .args(&reader[1..])
             .arg(object)
             .output()

@@ -56,7 +56,7 @@ impl Rig {
     /// Returns `None` if the test does not run as root; it is then skipped.
     pub(crate) fn unprivileged(more: &str) -> Option<Self> {
         if fs::metadata("/proc/self").unwrap().uid() != 0 {
-            testing::skip::because("only root can run a program as another user");
+            testing::skip::because(testing::needs::NOT_ROOT);
             return None;
         }
         let rig = Self {

@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
@@ -102,7 +101,7 @@ fn save_and_read(programs: &Path, endpoint: &str, compression: &str, decompresso
     let has_seal = found["keys"].to_string().contains("/seal");
     assert!(has_seal, "the readers have met no seal: {found:#}");
 
-    let mut decompress = Command::new(decompressor);
+    let mut decompress = testing::needs::command(decompressor);
     let output = checked(decompress.stdin(File::open(objects).unwrap())).unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     assert_same(&sorted(&text), &sorted(&written), decompressor);

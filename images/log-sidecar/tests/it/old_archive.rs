@@ -3,7 +3,6 @@
 mod store;
 
 use std::fs::{self, File};
-use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use testing::{free_address, http, wait};
@@ -79,7 +78,7 @@ fn refuse_reads(store: &Store, code: &'static str) {
 
 fn compress_all(rig: &Rig) {
     assert!(
-        Command::new("gzip")
+        testing::needs::command("gzip")
             .arg("-r")
             .arg(rig.logs())
             .status()
@@ -188,7 +187,7 @@ fn a_compressed_copy_that_lacks_the_last_saved_lines_is_not_saved_again() {
         rig.write("app.log", &lines(0..copied + 2));
         rig.drain();
         rig.write("app.log.1", &lines(0..copied));
-        let gzip = Command::new("gzip")
+        let gzip = testing::needs::command("gzip")
             .arg(rig.logs().join("app.log.1"))
             .status();
         assert!(gzip.unwrap().success());

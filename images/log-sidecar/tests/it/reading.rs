@@ -233,6 +233,9 @@ fn objects_are_listed_with_their_files() {
 
 #[test]
 fn long_names_are_restored_with_their_extension() {
+    if testing::file_system::lacks(testing::file_system::Property::LongNames) {
+        return;
+    }
     let long = format!("{}.log", "a".repeat(200));
     let longest = format!("{}.log", "b".repeat(251));
     let rig = saved(&[(&long, "long\n"), (&longest, "longest\n")]);

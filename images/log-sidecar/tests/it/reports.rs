@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::process::Command;
 use std::time::Duration;
 
 use testing::Signal;
@@ -79,7 +78,7 @@ fn logs_of_all_restarts_of_a_container_are_saved() {
     rig.write("app/1.log.20200604-081517", &lines(0..10));
     let compressed = rig.logs().join("app/1.log.20200604-081517");
     assert!(
-        Command::new("gzip")
+        testing::needs::command("gzip")
             .arg(compressed)
             .status()
             .unwrap()

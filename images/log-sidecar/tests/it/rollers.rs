@@ -149,12 +149,3 @@ impl Drop for Program {
         let _ = self.0.wait();
     }
 }
-
-/// Whether a file of a Debian package is there. If not, the test is skipped.
-fn is_installed(package: &str, file: &str) -> bool {
-    let found = Path::new(file).exists();
-    if !found {
-        testing::skip::because(format!("the package {package} is missing"));
-    }
-    found
-}

@@ -5,7 +5,6 @@ use std::fs::{self, File, Permissions};
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, PermissionsExt};
-use std::process::Command;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
@@ -56,7 +55,7 @@ fn a_log_compressed_just_before_a_drain_is_saved() {
         let rotated = rig.logs().join(format!("a.log.{round}"));
         fs::rename(rig.logs().join("a.log"), &rotated).unwrap();
         assert!(
-            Command::new("gzip")
+            testing::needs::command("gzip")
                 .arg(&rotated)
                 .status()
                 .unwrap()
@@ -130,7 +129,7 @@ fn logs_rotated_and_compressed_between_two_starts_are_saved() {
     drop(child);
     rig.write("a.log", &lines(3..6));
     fs::rename(rig.logs().join("a.log"), rig.logs().join("a.log.1")).unwrap();
-    let compressed = Command::new("gzip")
+    let compressed = testing::needs::command("gzip")
         .arg(rig.logs().join("a.log.1"))
         .status()
         .unwrap();
@@ -156,7 +155,7 @@ fn logs_from_before_the_first_start_are_restored_in_order() {
             .unwrap();
         file.set_modified(written).unwrap();
         if age > 1 {
-            let compressed = Command::new("gzip")
+            let compressed = testing::needs::command("gzip")
                 .arg(rig.logs().join(name))
                 .status()
                 .unwrap();
@@ -273,25 +272,23 @@ fn a_log_that_a_power_failure_has_shortened_is_continued() {
     assert_same(&rig.text(), &(lines(0..100) + &lines(200..210)), "");
 }
 
-/// Apache's and MariaDB's directives, one that names files by time, and what the packages have brought
+/// Apache's, MariaDB's and rsyslog's directives, one that names files by time, and what the packages have brought
 /// that tests need.
 #[test]
 fn logrotate_as_debian_uses_it() {
     let mut ways = vec![
         "daily\nmissingok\nrotate 14\ncompress\ndelaycompress\nnotifempty\ncreate 640".to_owned(),
         "daily\nrotate 7\nmissingok\ncreate 640\ncompress\nsharedscripts".to_owned(),
+        "weekly\nrotate 4\nmissingok\nnotifempty\ncompress\ndelaycompress\nsharedscripts"
+            .to_owned(),
         "daily\nrotate 3\ncompress\ndateext\ndateformat -%s\ncreate".to_owned(),
     ];
-    let packages = [
-        "nginx",
-        "rsyslog",
-        "postgresql-common",
-        "prometheus",
-        "redis-server",
-    ];
+    let packages = ["nginx", "postgresql-common", "prometheus", "redis-server"];
     ways.extend(packages.iter().filter_map(|package| shipped(package)));
-    if ways.len() <= 4 {
-        return testing::skip::because("nginx and rsyslog are not installed");
+    if ways.len() <= 5 {
+        return testing::skip::because(
+            "/etc/logrotate.d lacks the files of nginx, PostgreSQL and Redis",
+        );
     }
     thread::scope(|scope| {
         for way in &ways {
@@ -328,7 +325,7 @@ fn rotated_by(way: &str) {
     for round in 0..4 {
         rig.write("a.log", &lines(round * 20..round * 20 + 20));
         rig.until_saved(lines(0..round * 20 + 20).len() as u64);
-        let mut rotate = Command::new("logrotate");
+        let mut rotate = testing::needs::command("logrotate");
         let rotate = rotate.args(["--force", "--state"]).args([&state, &config]);
         let output = rotate.output().expect("logrotate is installed");
         assert!(
@@ -508,7 +505,7 @@ fn a_changed_file_is_saved_again_after_the_journal_is_lost() {
 fn an_archive_that_is_seen_at_its_first_bytes_is_not_saved_as_text() {
     let sources = tempfile::tempdir().unwrap();
     fs::write(sources.path().join("a.log"), lines(0..3)).unwrap();
-    let mut zip = Command::new("python3");
+    let mut zip = testing::needs::command("python3");
     zip.args(["-m", "zipfile", "-c", "a.zip", "a.log"]);
     assert!(zip.current_dir(&sources).status().unwrap().success());
     let archive = fs::read(sources.path().join("a.zip")).unwrap();

@@ -5,7 +5,6 @@ mod bucket;
 use std::fs::{self, Permissions};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 use testing::verdict::{self, Fault, Scene, VARIABLES};
 use testing::{Child, child, free_address, http, wait};
@@ -157,10 +156,7 @@ fn the_level_follows_the_faults() {
 
 #[test]
 fn an_archive_on_an_anonymous_volume_is_a_warning() {
-    let unshared = Command::new("unshare").args(["-rm", "true"]).status();
-    if !unshared.is_ok_and(|status| status.success()) {
-        return testing::skip::because("mount namespaces are not allowed");
-    }
+    testing::needs::namespaces(&["-rm"]);
     for (name, is_anonymous) in [("5e".repeat(32), true), ("shop_saved".to_owned(), false)] {
         let rig = Rig::new(CONFIG);
         rig.write("a.log", "line\n");

@@ -1,6 +1,5 @@
 //! Attach mode with real JVMs that know nothing of JMX.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use jmx::attach::{AttachError, Selector, attach};
@@ -14,7 +13,7 @@ fn which(jvm: &Jvm) -> Selector {
 
 #[test]
 fn a_jvm_without_any_flag_starts_its_agent() {
-    for jdk in Jdk::all("a_jvm_without_any_flag_starts_its_agent") {
+    for jdk in Jdk::all() {
         let jvm = Launch::without_flags(&jdk).start();
         let first = attach(&which(&jvm), soon()).unwrap();
         assert_eq!(first.pid, jvm.pid());
@@ -37,7 +36,7 @@ fn a_jvm_without_any_flag_starts_its_agent() {
 
 #[test]
 fn a_jvm_is_found_by_its_command_line() {
-    let Some(jdk) = Jdk::any("a_jvm_is_found_by_its_command_line") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let mark = format!("-Dmark={}", std::process::id());
@@ -56,16 +55,9 @@ fn a_jvm_is_found_by_its_command_line() {
 /// As with a sidecar in the process namespace of the host.
 #[test]
 fn a_jvm_in_a_process_namespace_of_its_own() {
-    const TEST: &str = "a_jvm_in_a_process_namespace_of_its_own";
     const UNSHARE: [&str; 5] = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"];
-    let Some(jdk) = Jdk::any(TEST) else { return };
-    let allowed = Command::new(UNSHARE[0])
-        .args(&UNSHARE[1..])
-        .arg("true")
-        .output();
-    if !allowed.is_ok_and(|output| output.status.success()) {
-        return testing::skip::because("only root can create namespaces");
-    }
+    let Some(jdk) = Jdk::any() else { return };
+    testing::needs::namespaces(&UNSHARE[1..]);
     let mark = format!("-Dinner={}", std::process::id());
     let jvm = Launch::new(&jdk).through(&UNSHARE).flags(&[&mark]).start();
     let pattern = Selector::Pattern(regex::Regex::new(&mark).unwrap());
@@ -82,7 +74,7 @@ fn a_jvm_in_a_process_namespace_of_its_own() {
 
 #[test]
 fn a_jvm_that_would_die_of_the_signal_is_left_alone() {
-    let Some(jdk) = Jdk::any("a_jvm_that_would_die_of_the_signal_is_left_alone") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     // This JVM has no signal handler and no attach mechanism, so the signal would end it.
@@ -96,7 +88,7 @@ fn a_jvm_that_would_die_of_the_signal_is_left_alone() {
 
 #[test]
 fn a_jvm_with_xrs_is_attached_without_a_signal() {
-    let Some(jdk) = Jdk::any("a_jvm_with_xrs_is_attached_without_a_signal") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let mut jvm = Launch::new(&jdk).flags(&["-Xrs"]).start();
@@ -106,7 +98,7 @@ fn a_jvm_with_xrs_is_attached_without_a_signal() {
 
 #[test]
 fn attaching_times_out_if_the_jvm_has_disabled_it() {
-    let Some(jdk) = Jdk::any("attaching_times_out_if_the_jvm_has_disabled_it") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let mut jvm = Launch::new(&jdk)
@@ -121,7 +113,7 @@ fn attaching_times_out_if_the_jvm_has_disabled_it() {
 
 #[test]
 fn attaching_to_a_frozen_jvm_times_out() {
-    let Some(jdk) = Jdk::any("attaching_to_a_frozen_jvm_times_out") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let jvm = Launch::new(&jdk).start();

@@ -37,7 +37,7 @@ fn jmx_threads(jvm: &Jvm) -> usize {
 
 #[test]
 fn a_blocked_bean_holds_two_threads_however_often_it_is_scraped() {
-    let Some(jdk) = Jdk::any("a_blocked_bean_holds_two_threads_however_often_it_is_scraped") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     // With a second port for the registry, its thread would stay idle in the pool for a minute.
@@ -108,8 +108,7 @@ fn jolokia_gets_no_second_request_before_it_responds() {
 
 #[test]
 fn a_jvm_that_refuses_to_attach_is_not_signalled_at_every_scrape() {
-    let Some(jdk) = Jdk::any("a_jvm_that_refuses_to_attach_is_not_signalled_at_every_scrape")
-    else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let jvm = Launch::new(&jdk)

@@ -53,7 +53,7 @@ fn assert_complete(families: &[Family]) {
 
 #[test]
 fn scrapes_show_changed_values() {
-    let Some(jdk) = Jdk::any("scrapes_show_changed_values") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let mut jvm = launch(&jdk, "0").start();
@@ -74,7 +74,7 @@ fn scrapes_show_changed_values() {
 
 #[test]
 fn an_unserializable_bean_does_not_fail_the_scrape() {
-    for jdk in Jdk::all("an_unserializable_bean_does_not_fail_the_scrape") {
+    for jdk in Jdk::all() {
         let jvm = launch(&jdk, "0").args(&["--unserializable"]).start();
         let mut collector = collector(&jvm);
         for _ in 0..3 {
@@ -89,7 +89,7 @@ fn an_unserializable_bean_does_not_fail_the_scrape() {
 /// Each of these would be an error if the old connection were all there is.
 #[test]
 fn a_connection_lost_between_scrapes_does_not_fail_the_next() {
-    let Some(jdk) = Jdk::any("a_connection_lost_between_scrapes_does_not_fail_the_next") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let port = free_port().to_string();
@@ -112,8 +112,7 @@ fn a_connection_lost_between_scrapes_does_not_fail_the_next() {
 
 #[test]
 fn scrapes_of_a_dead_or_frozen_jvm_fail_until_it_is_back() {
-    let test = "scrapes_of_a_dead_or_frozen_jvm_fail_until_it_is_back";
-    let Some(jdk) = Jdk::any(test) else { return };
+    let Some(jdk) = Jdk::any() else { return };
     let port = free_port().to_string();
     let mut jvm = launch(&jdk, &port).start();
     let mut collector = collector(&jvm);

@@ -45,7 +45,7 @@ fn a_line_is_followed_from_its_samples_to_the_page() {
 
 #[test]
 fn the_beans_of_a_jvm_are_followed_to_their_samples() {
-    let Some(jdk) = Jdk::any("the_beans_of_a_jvm_are_followed_to_their_samples") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();

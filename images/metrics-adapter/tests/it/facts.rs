@@ -171,7 +171,7 @@ fn facts_of_statsd_exporter() {
 
 #[test]
 fn facts_of_jmx_exporter() {
-    let Some(jdk) = Jdk::any("facts_of_jmx_exporter") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();

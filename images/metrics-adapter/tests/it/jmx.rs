@@ -34,7 +34,7 @@ pub(crate) fn every_shape(session: &mut Session) {
 
 #[test]
 fn every_shape_is_read() {
-    for jdk in Jdk::all("every_shape_is_read") {
+    for jdk in Jdk::all() {
         // The JVM's own agent, and one of the application's.
         for launch in [
             Launch::new(&jdk).agent(),
@@ -52,7 +52,7 @@ fn every_shape_is_read() {
 
 #[test]
 fn an_attached_jvm_is_read() {
-    for jdk in Jdk::all("an_attached_jvm_is_read") {
+    for jdk in Jdk::all() {
         let jvm = Launch::without_flags(&jdk).start();
         let pid = jvm.pid();
         let attached = attach(&Selector::Pid(pid), soon()).unwrap();
@@ -63,7 +63,7 @@ fn an_attached_jvm_is_read() {
 
 #[test]
 fn an_unserializable_value_does_not_affect_other_attributes() {
-    for jdk in Jdk::all("an_unserializable_value_does_not_affect_other_attributes") {
+    for jdk in Jdk::all() {
         let jvm = Launch::new(&jdk)
             .agent()
             .args(&["--unserializable"])
@@ -85,7 +85,7 @@ fn an_unserializable_value_does_not_affect_other_attributes() {
 
 #[test]
 fn the_advertised_host_need_not_exist() {
-    for jdk in Jdk::all("the_advertised_host_need_not_exist") {
+    for jdk in Jdk::all() {
         let hostname = "-Djava.rmi.server.hostname=pod-7.invalid";
         let jvm = Launch::new(&jdk).agent().flags(&[hostname]).start();
         shapes::numbers(&mut session(&jvm));
@@ -144,7 +144,7 @@ fn read_generated(session: &mut Session, midway: &mut dyn FnMut()) -> Result<(),
 
 #[test]
 fn two_thousand_beans_are_read() {
-    for jdk in Jdk::all("two_thousand_beans_are_read") {
+    for jdk in Jdk::all() {
         let jvm = Launch::new(&jdk).agent().args(&["--beans", "2000"]).start();
         let mut session = session(&jvm);
         let found = session.names(Some(&name("load:*")), soon()).unwrap();
@@ -163,8 +163,7 @@ fn two_thousand_beans_are_read() {
 
 #[test]
 fn a_server_is_restarted_in_the_middle_of_a_pipeline() {
-    let test = "a_server_is_restarted_in_the_middle_of_a_pipeline";
-    let Some(jdk) = Jdk::any(test) else { return };
+    let Some(jdk) = Jdk::any() else { return };
     let mut jvm = Launch::new(&jdk)
         .args(&["--port", "0", "--beans", "2000"])
         .start();
@@ -176,8 +175,7 @@ fn a_server_is_restarted_in_the_middle_of_a_pipeline() {
 
 #[test]
 fn a_jvm_is_killed_and_comes_back_in_the_middle_of_a_pipeline() {
-    let test = "a_jvm_is_killed_and_comes_back_in_the_middle_of_a_pipeline";
-    let Some(jdk) = Jdk::any(test) else { return };
+    let Some(jdk) = Jdk::any() else { return };
     let port = free_port().to_string();
     let start = || {
         Launch::new(&jdk)
@@ -196,7 +194,7 @@ fn a_jvm_is_killed_and_comes_back_in_the_middle_of_a_pipeline() {
 
 #[test]
 fn a_jvm_that_is_killed_for_good_is_an_error() {
-    let Some(jdk) = Jdk::any("a_jvm_that_is_killed_for_good_is_an_error") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let mut jvm = Launch::new(&jdk)
@@ -213,8 +211,7 @@ fn a_jvm_that_is_killed_for_good_is_an_error() {
 /// The kernel of a stopped process still takes connections and bytes.
 #[test]
 fn a_server_that_stops_responding_is_left_at_the_deadline() {
-    let test = "a_server_that_stops_responding_is_left_at_the_deadline";
-    let Some(jdk) = Jdk::any(test) else { return };
+    let Some(jdk) = Jdk::any() else { return };
     let jvm = Launch::new(&jdk)
         .args(&["--port", "0", "--beans", "2000"])
         .start();
@@ -234,7 +231,7 @@ fn a_server_that_stops_responding_is_left_at_the_deadline() {
 
 #[test]
 fn a_session_reconnects_after_the_server_has_closed_it() {
-    let Some(jdk) = Jdk::any("a_session_reconnects_after_the_server_has_closed_it") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let jvm = Launch::new(&jdk)
@@ -254,7 +251,7 @@ fn a_session_reconnects_after_the_server_has_closed_it() {
 
 #[test]
 fn the_server_forgets_a_closed_session() {
-    let Some(jdk) = Jdk::any("the_server_forgets_a_closed_session") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();
@@ -275,7 +272,7 @@ fn the_server_forgets_a_closed_session() {
 /// The server holds what it exports for us although the client takes no part in distributed garbage collection.
 #[test]
 fn a_session_outlives_garbage_collections() {
-    let Some(jdk) = Jdk::any("a_session_outlives_garbage_collections") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let mut jvm = Launch::new(&jdk).args(&["--port", "0"]).start();

@@ -15,7 +15,7 @@ fn round(jdk: &Jdk, port: u16) -> serde_json::Value {
 
 #[test]
 fn the_test_application_serves_its_beans() {
-    for jdk in Jdk::all("the_test_application_serves_its_beans") {
+    for jdk in Jdk::all() {
         let mut jvm = Launch::new(&jdk)
             .args(&["--port", "0", "--beans", "20"])
             .start();
@@ -32,7 +32,7 @@ fn the_test_application_serves_its_beans() {
 
 #[test]
 fn the_agent_of_the_jvm_is_found() {
-    for jdk in Jdk::all("the_agent_of_the_jvm_is_found") {
+    for jdk in Jdk::all() {
         let jvm = Launch::new(&jdk).agent().start();
         assert!(round(&jdk, jvm.port())["beans"].as_u64().unwrap() >= 16);
     }

@@ -71,7 +71,7 @@ fn documented_rows() -> BTreeSet<String> {
 
 #[test]
 fn every_documented_metric_is_read_with_real_jvms() {
-    for jdk in Jdk::all("every_documented_metric_is_read_with_real_jvms") {
+    for jdk in Jdk::all() {
         let flags = ["-XX:NativeMemoryTracking=summary"];
         let mut jvm = Launch::new(&jdk).flags(&flags).start();
         let dir = tempfile::tempdir().unwrap();
@@ -121,7 +121,7 @@ fn every_documented_metric_is_read_with_real_jvms() {
 
 #[test]
 fn each_input_has_its_own_series_with_real_jvms() {
-    let Some(jdk) = Jdk::any("each_input_has_its_own_series_with_real_jvms") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();
@@ -155,7 +155,7 @@ fn each_input_has_its_own_series_with_real_jvms() {
 
 #[test]
 fn a_read_only_user_gets_the_attributes_with_real_jvms() {
-    let Some(jdk) = Jdk::any("a_read_only_user_gets_the_attributes_with_real_jvms") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let dir = tempfile::tempdir().unwrap();

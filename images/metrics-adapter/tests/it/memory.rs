@@ -43,7 +43,7 @@ fn peak_mib(adapter: &Adapter) -> u64 {
 
 #[test]
 fn a_large_jvm_and_a_flood_of_names_fit_into_the_shipped_limit() {
-    let Some(jdk) = Jdk::any("a_large_jvm_and_a_flood_of_names_fit_into_the_shipped_limit") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let beans = amount(100, 20_000);

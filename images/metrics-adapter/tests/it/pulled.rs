@@ -479,7 +479,7 @@ fn beans_behind_jolokia_go_through_the_rules() {
 
 #[test]
 fn a_jvm_is_read_in_the_place_of_jmx_exporter() {
-    let Some(jdk) = Jdk::any("a_jvm_is_read_in_the_place_of_jmx_exporter") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();

@@ -8,7 +8,7 @@ use crate::support::jvm::{Jdk, Launch};
 /// The page whose commands need a running JVM.
 const JMX_RULES_PAGE: &str = "docs/metrics-adapter/jmx-rules.md";
 
-/// Commands that need Docker are left to `tests/e2e/tests/it/images.rs`. For the other ones, this
+/// Commands that need Docker are left to `tests/e2e/tests/containers/images.rs`. For the other ones, this
 /// test starts the adapter that the reader starts in the first steps. Its ports are free ones, which
 /// replace the documented ports in the commands.
 #[test]
@@ -42,7 +42,7 @@ fn commands_of_the_manual_print_what_it_shows() {
 
 #[test]
 fn jmx_rules_of_the_manual_give_the_samples_that_it_shows() {
-    let Some(jdk) = Jdk::any("jmx_rules_of_the_manual_give_the_samples_that_it_shows") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let jvm = Launch::new(&jdk).agent().start();

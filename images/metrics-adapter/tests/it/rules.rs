@@ -180,7 +180,7 @@ fn live_page(config: &JmxConfig, port: u16) -> String {
 
 #[test]
 fn shapes_of_a_live_jvm() {
-    for jdk in Jdk::all("shapes_of_a_live_jvm") {
+    for jdk in Jdk::all() {
         let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();
         let default = "includeObjectNames: ['shapes:*', 'names*:*']\n\
                        excludeObjectNames: ['shapes:type=Live']\n";
@@ -196,7 +196,7 @@ fn shapes_of_a_live_jvm() {
 
 #[test]
 fn platform_beans_of_a_live_jvm_can_be_excluded() {
-    for jdk in Jdk::all("platform_beans_of_a_live_jvm_can_be_excluded") {
+    for jdk in Jdk::all() {
         let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();
         let mut all = Collector::new(Target::new("127.0.0.1", jvm.port()), config(""));
         let mut families = all.scrape(soon()).unwrap();
@@ -229,7 +229,7 @@ fn platform_beans_of_a_live_jvm_can_be_excluded() {
 
 #[test]
 fn metrics_of_a_live_jvm_as_the_agent_has_them() {
-    for jdk in Jdk::all("metrics_of_a_live_jvm_as_the_agent_has_them") {
+    for jdk in Jdk::all() {
         let jvm = Launch::new(&jdk).args(&["--port", "0"]).start();
         // The file selects no platform bean.
         let text = "jvmMetrics: true\nincludeObjectNames: ['shapes:type=Numbers']\n\

@@ -83,7 +83,7 @@ fn login(user: &str, password: &str) -> Option<(String, Secret)> {
 
 #[test]
 fn passwords_are_required() {
-    for jdk in Jdk::all("passwords_are_required") {
+    for jdk in Jdk::all() {
         let files = Files::new();
         let password = files.secret("password", "monitor secret\n");
         let access = files.secret("access", "monitor readonly\n");
@@ -114,7 +114,7 @@ fn passwords_are_required() {
 /// TLS of the JVM's own agent, with key stores of both kinds.
 #[test]
 fn tls_with_and_without_the_registry() {
-    for jdk in Jdk::all("tls_with_and_without_the_registry") {
+    for jdk in Jdk::all() {
         for (registry, kind) in [(true, "jks"), (false, "p12")] {
             let files = Files::new();
             let (key_store, trust_store) = files.key(&jdk, "jvm", kind);
@@ -169,7 +169,7 @@ fn tls_with_and_without_the_registry() {
 
 #[test]
 fn the_error_explains_that_a_port_speaks_another_protocol() {
-    let Some(jdk) = Jdk::any("the_error_explains_that_a_port_speaks_another_protocol") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let files = Files::new();
@@ -213,8 +213,7 @@ fn the_error_explains_that_a_port_speaks_another_protocol() {
 /// As with the original, which is started with these options.
 #[test]
 fn key_stores_are_taken_from_the_jvm_options_of_the_replaced_exporter() {
-    let Some(jdk) = Jdk::any("key_stores_are_taken_from_the_jvm_options_of_the_replaced_exporter")
-    else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let files = Files::new();
@@ -254,7 +253,7 @@ fn key_stores_are_taken_from_the_jvm_options_of_the_replaced_exporter() {
 
 #[test]
 fn clients_show_certificates() {
-    let Some(jdk) = Jdk::any("clients_show_certificates") else {
+    let Some(jdk) = Jdk::any() else {
         return;
     };
     let files = Files::new();

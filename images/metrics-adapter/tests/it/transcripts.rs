@@ -213,7 +213,7 @@ fn recording() -> bool {
 #[test]
 fn scenes_with_real_jvms() {
     let files = Files::new();
-    for jdk in Jdk::all("scenes_with_real_jvms") {
+    for jdk in Jdk::all() {
         for scene in &SCENES {
             // Shown if one fails.
             eprintln!("{} with version {}", scene.name, jdk.major);

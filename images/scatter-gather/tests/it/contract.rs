@@ -1,6 +1,5 @@
 //! The headers that leaves receive, and the options that clients may set.
 
-use std::process::Command;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -226,7 +225,7 @@ fn leaves_in_python_node_and_perl_work() {
     let (mut leaves, mut urls) = (Vec::new(), Vec::new());
     for (program, args) in LEAVES {
         let port = free_port().to_string();
-        let mut command = Command::new(program);
+        let mut command = testing::needs::command(program);
         command.args(args).arg(&port);
         leaves.push(Child::start(command));
         urls.push(format!("0: ['http://127.0.0.1:{port}']"));

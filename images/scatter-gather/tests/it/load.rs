@@ -2,7 +2,6 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener};
-use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::thread;
@@ -134,7 +133,7 @@ fn a_lack_of_descriptors_is_not_blamed_on_leaves() {
         "path: /, shards: 200, leaf: {{url: 'http://{address}/?s={{shard}}'}}, merge: concat, timeout: 9s"
     );
     let root = Root::start_as(&[&route], &[], |command| {
-        let mut limited = Command::new("prlimit");
+        let mut limited = testing::needs::command("prlimit");
         limited.arg("--nofile=100:100").arg(command.get_program());
         limited.args(command.get_args());
         limited

@@ -2,7 +2,6 @@
 
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::process::Command;
 
 use testing::dns::NameServer;
 use testing::{Child, Rng, child, free_port, wait};
@@ -71,7 +70,7 @@ fn start_nginx(dir: &Path, servers: &str) -> Child {
     let file = dir.join("nginx.conf");
     std::fs::write(&file, text).unwrap();
     let arguments = ["-e", "stderr", "-c", file.to_str().unwrap()];
-    Child::start(child::command("/usr/sbin/nginx", &arguments))
+    Child::start(child::command("nginx", &arguments))
 }
 
 #[test]
@@ -131,7 +130,7 @@ fn a_leaf_in_java_responds_in_chunks() {
     let dir = tempfile::tempdir().unwrap();
     let (file, port) = (dir.path().join("Leaf.java"), free_port());
     std::fs::write(&file, JAVA).unwrap();
-    let mut java = Command::new("java");
+    let mut java = testing::needs::command("java");
     java.arg(file).arg(port.to_string());
     let _java = Child::start(java);
     listening(port);
@@ -170,7 +169,7 @@ fn the_highest_values_of_two_prometheus_servers() {
     let start = |name: &str| {
         let port = free_port();
         let place = dir.path().display();
-        let mut prometheus = Command::new("prometheus");
+        let mut prometheus = testing::needs::command("prometheus");
         prometheus.args([
             format!("--config.file={place}/prometheus.yml"),
             format!("--storage.tsdb.path={place}/{name}"),

@@ -5,7 +5,7 @@ use testing::{free_address, free_ports};
 
 use crate::harness::PROGRAM;
 
-/// Commands that need Docker are left to `tests/e2e/tests/it/images.rs`.
+/// Commands that need Docker are left to `tests/e2e/tests/containers/images.rs`.
 #[test]
 fn commands_of_the_manual_print_what_it_shows() {
     let mut examples = examples(PROGRAM);

@@ -29,8 +29,8 @@ fn https_with_http2_is_http2_over_tls() {
     certify(dir.path());
     let (port, place) = (free_port(), dir.path().to_str().unwrap());
     let _node = Child::start(child::command(
-        "/usr/bin/env",
-        &["node", "-e", NODE, &port.to_string(), place],
+        "node",
+        &["-e", NODE, &port.to_string(), place],
     ));
     listening(port);
     let route = format!(

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
@@ -239,7 +239,7 @@ fn a_directory_with_other_files_keeps_them() {
     let _queue = served.start("run", "state", &[]);
     submit(&served, "a text");
     let files = |at: &Path| {
-        let output = Command::new("find")
+        let output = testing::needs::command("find")
             .args([at.to_str().unwrap(), "-type", "f"])
             .output()
             .unwrap();
@@ -323,7 +323,7 @@ fn left_by_the_first_version() -> Served {
         "/tests/released/2c55cfe/queue-clean/state.tar.gz"
     );
     let dir = served.dir.path("");
-    let unpacked = Command::new("tar")
+    let unpacked = testing::needs::command("tar")
         .args(["-xzpf", sample, "-C", dir.to_str().unwrap()])
         .status()
         .unwrap();

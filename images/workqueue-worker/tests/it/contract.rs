@@ -82,6 +82,7 @@ fn a_daemon_that_keeps_the_output_open_does_not_delay_the_item() {
     let data = dir.path("data").display().to_string();
     // It refuses to run as root.
     let user = ["unshare", "--user", "--map-user=1000"];
+    testing::needs::namespaces(&user[1..]);
     let init = [
         &user[1..],
         &[&initdb, "-D", &data, "-U", "postgres", "--no-sync"],

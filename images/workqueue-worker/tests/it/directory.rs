@@ -152,11 +152,12 @@ fn an_impossible_run_is_refused_before_any_command_starts() {
 
 /// Runs a command where outputs are on a disk of their own, and then says what else is to be seen there.
 fn on_a_disk(dir: &Dir, options: &str, command: &Command, then: &str) -> (Option<i32>, String) {
+    testing::needs::namespaces(&["--map-root-user", "--mount"]);
     fs::create_dir(dir.path("out")).unwrap();
     // The mount is private to the process, and disappears when it exits.
     let script =
         format!("mount -t tmpfs -o {options} none . && \"$@\"; code=$?; {then}; exit $code");
-    let mut inside = Command::new("unshare");
+    let mut inside = testing::needs::command("unshare");
     inside.args([
         "--map-root-user",
         "--mount",
@@ -630,6 +631,9 @@ fn an_output_that_was_not_written_is_named() {
 
 #[test]
 fn names_may_be_as_long_as_file_systems_allow() {
+    if testing::file_system::lacks(testing::file_system::Property::LongNames) {
+        return;
+    }
     let dir = Dir::new();
     let chinese = "\u{5b8c}".repeat(85);
     let deep = [chinese.as_str(); 5].join("/");
@@ -802,7 +806,9 @@ fn an_interruption_on_a_terminal_costs_no_attempt() {
     });
     // A terminal sends the signal to all processes of the group.
     let group = format!("-{}", child.pid());
-    let kill = Command::new("kill").args(["-INT", "--", &group]).status();
+    let kill = testing::needs::command("kill")
+        .args(["-INT", "--", &group])
+        .status();
     assert!(kill.unwrap().success());
     assert_eq!(child.end().code(), Some(3));
     let summary = child

@@ -1,7 +1,5 @@
 //! A queue whose files have no room when it starts.
 
-use std::process::Command;
-
 use testing::{Child, Signal, child, wait};
 
 use crate::harness::{Served, program};
@@ -27,7 +25,7 @@ fn the_queue_waits_until_a_full_disk_has_free_space() {
         }
 
         let id = child.pid().as_raw().to_string();
-        let raised = Command::new("prlimit")
+        let raised = testing::needs::command("prlimit")
             .args(["--pid", &id, "--fsize=unlimited:"])
             .status();
         assert!(raised.unwrap().success());

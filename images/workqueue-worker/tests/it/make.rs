@@ -186,7 +186,7 @@ fn replaced_results_expire_and_current_ones_do_not() {
     );
     make(&dir, &[], 0, &["a", "b", "report"]);
     let stored_blobs = || {
-        let found = Command::new("find")
+        let found = testing::needs::command("find")
             .arg(dir.path(".workqueue"))
             .args(["-path", "*/blobs/*", "-size", "+100k"])
             .output();

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::Value;
 use testing::{Child, wait};
@@ -53,7 +52,10 @@ fn family(first: &str) -> Vec<String> {
 fn kill_container(worker: &mut Child) {
     let family = family(&worker.pid().to_string());
     // Some may have ended since they were listed, and `kill` fails then.
-    let _ = Command::new("kill").arg("-KILL").args(&family).output();
+    let _ = testing::needs::command("kill")
+        .arg("-KILL")
+        .args(&family)
+        .output();
     worker.end();
 }
 

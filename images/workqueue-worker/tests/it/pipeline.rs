@@ -19,7 +19,7 @@ stages:
     kind: join
     lease: 2s
     needs: [count]
-    run: [sh, -c, 'cat \"$0\"/* | paste -sd+ | bc > \"$1\"', '{in_dir}', '{out}']
+    run: [sh, -c, 'echo $(($(cat \"$0\"/* | paste -sd+))) > \"$1\"', '{in_dir}', '{out}']
     publish: results
 ";
 

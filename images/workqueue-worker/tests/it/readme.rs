@@ -6,7 +6,7 @@ use std::path::Path;
 use testing::python::{self, REDIS_APPLICATIONS};
 use testing::readme::{Example, examples, examples_of_page, replace_texts};
 use testing::redis::Redis;
-use testing::{Child, child, free_address, http, skip, wait};
+use testing::{Child, child, free_address, http, wait};
 
 use crate::harness::PROGRAM;
 
@@ -93,14 +93,7 @@ fn the_queue_of_the_page_on_redis_becomes_ready() {
 
 #[test]
 fn gnu_parallel_and_its_replacement_print_what_their_page_shows() {
-    let version = child::command("parallel", &["--version"])
-        .env("PATH", "/usr/bin:/bin")
-        .output();
-    if version.is_err() {
-        skip::because("GNU parallel is not installed");
-        return;
-    }
-
+    testing::needs::program("parallel");
     let dir = tempfile::tempdir().unwrap();
     let mut examples = examples_of_page("docs/migrate/gnu-parallel.md");
     for example in &mut examples {

@@ -106,7 +106,7 @@ impl Project {
             }
             (Kind::Objects(store), _) => {
                 let method = version.map_or("DELETE", |_| "PUT");
-                let output = Command::new("curl")
+                let output = testing::needs::command("curl")
                     .args(["--silent", "--fail-with-body", "--noproxy", "*"])
                     .args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "any:any"])
                     .args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"])

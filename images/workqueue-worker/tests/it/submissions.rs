@@ -80,7 +80,7 @@ fn a_file_that_cannot_be_read_is_named_and_can_follow_later() {
 const SUM: &str = "
 stages:
   times: {run: [sh, -c, 'read f < FACTOR; read n < \"$0\"; echo $((n * f)) > \"$1\"', '{in}', '{out}']}
-  sum: {needs: [times], kind: reduce, run: [sh, -c, 'cat \"$0\"/* | paste -sd+ | bc > \"$1\"', '{in_dir}', '{out}'], publish: sums, replace: true}
+  sum: {needs: [times], kind: reduce, run: [sh, -c, 'echo $(($(cat \"$0\"/* | paste -sd+))) > \"$1\"', '{in_dir}', '{out}'], publish: sums, replace: true}
 ";
 
 #[test]

@@ -12,7 +12,7 @@ pub(super) fn has_kubectl() -> bool {
         .args(["version", "--client"])
         .output();
     if version.is_err() {
-        skip::because("kubectl is not installed; `cargo xtask setup` installs it with micromamba");
+        skip::because("kubectl is not installed");
     }
     version.is_ok()
 }

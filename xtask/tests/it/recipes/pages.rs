@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::Path;
-use std::process::Command;
 
 use super::kustomize::{build, containers, find, has_kubectl};
 use crate::{read, root};
@@ -59,13 +57,12 @@ fn the_page_on_kubernetes_adds_two_sidecars_to_its_deployment() {
 /// The image of log-sidecar gives a new volume the mode 1777.
 #[test]
 fn logrotate_accepts_the_log_volume_with_the_configuration_of_the_page_on_compose() {
-    const LOGROTATE: &str = "/usr/sbin/logrotate";
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path();
     // logrotate checks the directory only when it runs as root.
     let is_root = dir.metadata().expect("a directory").uid() == 0;
-    if !is_root || !Path::new(LOGROTATE).exists() {
-        return testing::skip::because("the test needs logrotate, and must run as root");
+    if !is_root {
+        return testing::skip::because(testing::needs::NOT_ROOT);
     }
 
     let volume = dir.join("logs");
@@ -79,7 +76,7 @@ fn logrotate_accepts_the_log_volume_with_the_configuration_of_the_page_on_compos
     let config = dir.join("logrotate.conf");
     fs::write(&config, format!("{}{block}", volume.display())).expect("a file");
 
-    let mut logrotate = Command::new(LOGROTATE);
+    let mut logrotate = testing::needs::command("logrotate");
     logrotate.args(["--force", "--state", "state"]).arg(config);
     let output = logrotate.current_dir(dir).output().expect("logrotate");
     assert!(volume.join("app.log.1").exists(), "{output:?}");

@@ -3,7 +3,6 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -143,7 +142,7 @@ fn the_daemon_detaches_after_its_binary_was_deleted() {
 
     let script = "exec 3<program; rm program; exec -a nutcracker /proc/self/fd/3 -d -c file.yml -p pid \
                   -s 0 --probe-addr 127.0.0.1:0 --admin-addr 127.0.0.1:0";
-    let mut command = Command::new("bash");
+    let mut command = testing::needs::command("bash");
     let output = command
         .args(["-c", script])
         .current_dir(&dir)

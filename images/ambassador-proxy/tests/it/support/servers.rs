@@ -2,8 +2,8 @@
 
 use std::fs;
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::path::Path;
+use std::process::Output;
 
 use ambassador_proxy::parse_pools;
 use cache_protocol::Protocol;
@@ -125,7 +125,8 @@ fn spawn(protocol: Protocol, port: u16, flags: &[String], dir: &TempDir) -> Chil
     let number = port.to_string();
     let mut command = match protocol {
         Protocol::Redis => {
-            let mut command = Command::new("redis-server");
+            testing::redis::require();
+            let mut command = testing::needs::command("redis-server");
             command.args(["--port", &number, "--bind", "127.0.0.1", "--save", ""]);
             command
                 .args(["--appendonly", "no", "--dir"])
@@ -133,7 +134,7 @@ fn spawn(protocol: Protocol, port: u16, flags: &[String], dir: &TempDir) -> Chil
             command
         }
         Protocol::Memcache => {
-            let mut command = Command::new("memcached");
+            let mut command = testing::needs::command("memcached");
             command.args([
                 "-p",
                 &number,
@@ -167,7 +168,7 @@ impl Nutcracker {
         let file = dir.path().join("nutcracker.yml");
         fs::write(&file, config).unwrap();
         let stats_port = free_port();
-        let mut command = Command::new(program());
+        let mut command = testing::needs::command("nutcracker");
         command
             .current_dir(&dir)
             .args(["-c", "nutcracker.yml", "-o", "log", "-p", "pid"]);
@@ -207,7 +208,7 @@ impl Nutcracker {
 /// Runs `nutcracker -t` on a file.
 pub(crate) fn nutcracker_checks(file: &Path) -> Output {
     let scratch = file.with_extension("log");
-    Command::new(program())
+    testing::needs::command("nutcracker")
         .arg("-t")
         .arg("-c")
         .arg(file)
@@ -215,18 +216,4 @@ pub(crate) fn nutcracker_checks(file: &Path) -> Output {
         .arg(scratch)
         .output()
         .unwrap()
-}
-
-fn program() -> PathBuf {
-    // Debian installs nutcracker in a directory that is not in the `PATH` of ordinary users.
-    let places = [
-        "/usr/sbin/nutcracker",
-        "/usr/local/sbin/nutcracker",
-        "/usr/bin/nutcracker",
-    ];
-    places
-        .iter()
-        .map(PathBuf::from)
-        .find(|path| path.exists())
-        .expect("the real nutcracker is installed (`cargo xtask setup`)")
 }

@@ -26,9 +26,11 @@ fn in_network_of(owner: &Child, command: &Command) -> Command {
 
 #[test]
 fn leader_and_follower_exit_after_network_loss_if_the_variable_is_set() {
+    testing::needs::program("ip");
+    testing::needs::namespaces(&["--net"]);
     let trial = in_new_network(&Command::new("true")).status();
     if !trial.is_ok_and(|status| status.success()) {
-        return skip::because("only root can create network interfaces, with iproute2");
+        return skip::because("this user may not create network interfaces");
     }
     let flags = ["--backend=single", "--ttl=1h", "--log-format=json"];
     let sidecar = Child::start(in_new_network(&child::command(BINARY, &flags)));

@@ -137,7 +137,7 @@ impl Server {
 fn spawn(dir: &TempDir, address: SocketAddr, peer_port: u16, flags: &[String]) -> Child {
     let client = format!("http://{address}");
     let peer = format!("http://127.0.0.1:{peer_port}");
-    let mut command = Command::new("etcd");
+    let mut command = testing::needs::command("etcd");
     command
         .args(["--name", "etcd", "--data-dir"])
         .arg(dir.path().join("data"))

@@ -1,7 +1,6 @@
 //! Tests that other programs find nothing but log lines in the store.
 
 use std::fs;
-use std::process::Command;
 
 use testing::wait;
 
@@ -13,7 +12,7 @@ const SEALING_SOON: &str = "cut: {age: 50ms, idle: 100ms}";
 fn seal(rig: &Rig, count: usize) {
     let child = rig.start();
     wait::until("the log is sealed", || {
-        let listing = Command::new("find")
+        let listing = testing::needs::command("find")
             .arg(rig.path("store"))
             .args(["-name", "seal*"])
             .output();
@@ -40,7 +39,10 @@ fn all_objects_together_decompress_to_the_lines_alone() {
         let all_objects: Vec<u8> = rig.objects().into_values().flatten().collect();
         fs::write(rig.path("all"), all_objects).unwrap();
         let input = fs::File::open(rig.path("all")).unwrap();
-        let output = Command::new(program).stdin(input).output().unwrap();
+        let output = testing::needs::command(program)
+            .stdin(input)
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
         assert_eq!(String::from_utf8(output.stdout).unwrap(), lines(0..20));
     }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::process::Command;
 
 use crate::harness::{Rig, lines};
 
@@ -41,7 +40,7 @@ fn logs_that_were_rotated_between_two_pods_are_not_saved_again() {
     rig.drain();
 
     fs::remove_dir_all(rig.state()).unwrap();
-    let gzip = Command::new("gzip")
+    let gzip = testing::needs::command("gzip")
         .arg(rig.logs().join("app.log.2"))
         .status();
     assert!(gzip.unwrap().success());

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use super::{compare_program, is_installed};
+use super::compare_program;
 
 /// Flags with which a JVM starts quickly. log4j unmaps files with a class that Java 17 hides.
 const JVM: [&str; 6] = [
@@ -18,9 +18,7 @@ const JVM: [&str; 6] = [
 
 /// Tests an appender of log4j2, which is given in XML. Relative paths begin at the directory of the logs.
 fn compare_log4j(pattern: &str, appender: &str) {
-    if !is_installed("liblog4j2-java", "/usr/share/java/log4j-core.jar") {
-        return;
-    }
+    testing::needs::file("/usr/share/java/log4j-core.jar", "liblog4j2-java");
     let configuration = format!(
         "<Configuration><Appenders>{appender}</Appenders>
          <Loggers><Root level='info'><AppenderRef ref='log'/></Root></Loggers></Configuration>"
@@ -36,9 +34,7 @@ fn compare_log4j(pattern: &str, appender: &str) {
 
 /// Tests an appender of logback, which is given in XML.
 fn compare_logback(pattern: &str, appender: &str) {
-    if !is_installed("liblogback-java", "/usr/share/java/logback-classic.jar") {
-        return;
-    }
+    testing::needs::file("/usr/share/java/logback-classic.jar", "liblogback-java");
     let configuration = format!(
         "<configuration><appender name='log' class='ch.qos.logback.core.rolling.RollingFileAppender'>
          {appender}<encoder><pattern>%msg%n</pattern></encoder></appender>
@@ -68,12 +64,12 @@ fn java(class: &str, jars: &[&str], dir: &Path) -> Command {
         "{}/tests/it/rollers/{class}.java",
         env!("CARGO_MANIFEST_DIR")
     );
-    let mut javac = Command::new("javac");
+    let mut javac = testing::needs::command("javac");
     javac.args(["-proc:none", "-cp", &class_path]);
     let cache = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let classes = testing::java::classes(javac, &[source.into()], cache);
 
-    let mut java = Command::new("java");
+    let mut java = testing::needs::command("java");
     java.current_dir(dir).args(JVM).args([
         "-cp",
         &format!("{}:{class_path}", classes.display()),

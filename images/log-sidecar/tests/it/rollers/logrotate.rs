@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Child;
 use std::time::Duration;
 
 use testing::wait;
@@ -100,7 +100,7 @@ impl Application {
 
     fn start_rotation(&mut self) {
         let state = self.logrotate.with_extension("state");
-        let mut logrotate = Command::new("logrotate");
+        let mut logrotate = testing::needs::command("logrotate");
         logrotate
             .args(["--force", "--state"])
             .arg(state)

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::Path;
-use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
@@ -133,7 +132,7 @@ fn check(case: &Case) {
         application.write(100);
         (0..QUIET.as_millis() / 10).for_each(|_| application.step(case.is_busy));
 
-        let mut logrotate = Command::new("logrotate");
+        let mut logrotate = testing::needs::command("logrotate");
         logrotate.args(["--force", "--state"]);
         logrotate.args([rig.path("logrotate.state"), rig.path("logrotate.conf")]);
         let mut rotation = logrotate.spawn().expect("logrotate is installed");

@@ -1,11 +1,10 @@
 //! Programs that write their standard input to logs: `svlogd`, `multilog`, `rotatelogs` and `cronolog`.
 
 use std::fs;
-use std::process::Command;
 
 use testing::Signal;
 
-use super::{Program, compare_program, is_installed};
+use super::{Program, compare_program};
 use crate::harness::{Rig, lines};
 
 /// Matches `current`, and rotated logs such as `@4000000069493e2a.s`, but not svlogd's own `config`.
@@ -13,13 +12,10 @@ const LOGS: &str = "*[tsu]";
 
 #[test]
 fn svlogd() {
-    if !is_installed("runit", "/usr/bin/svlogd") {
-        return;
-    }
     compare_program(LOGS, |logs| {
         // Rotate after 4 KB, and keep 50 logs.
         fs::write(logs.join("config"), "s4096\nn50\n").unwrap();
-        let mut svlogd = Command::new("svlogd");
+        let mut svlogd = testing::needs::command("svlogd");
         svlogd.arg(logs);
         svlogd
     });
@@ -27,12 +23,9 @@ fn svlogd() {
 
 #[test]
 fn svlogd_with_gzip() {
-    if !is_installed("runit", "/usr/bin/svlogd") {
-        return;
-    }
     compare_program(LOGS, |logs| {
         fs::write(logs.join("config"), "s4096\nn50\n!gzip\n").unwrap();
-        let mut svlogd = Command::new("svlogd");
+        let mut svlogd = testing::needs::command("svlogd");
         svlogd.arg(logs);
         svlogd
     });
@@ -40,14 +33,11 @@ fn svlogd_with_gzip() {
 
 #[test]
 fn the_state_files_of_svlogd_are_not_reported_as_lost() {
-    if !is_installed("runit", "/usr/bin/svlogd") {
-        return;
-    }
     let rig = Rig::new("cut: {age: 100ms}");
     rig.configure("{current,newstate,@*}");
     fs::write(rig.logs().join("config"), "s4096\nn50\n!gzip\n").unwrap();
     let mut sidecar = rig.start();
-    let mut svlogd = Command::new("svlogd");
+    let mut svlogd = testing::needs::command("svlogd");
     svlogd.arg(rig.logs());
     let mut svlogd = Program::start(svlogd);
     svlogd.write(0..300);
@@ -62,11 +52,8 @@ fn the_state_files_of_svlogd_are_not_reported_as_lost() {
 
 #[test]
 fn multilog() {
-    if !is_installed("daemontools", "/usr/bin/multilog") {
-        return;
-    }
     compare_program(LOGS, |logs| {
-        let mut multilog = Command::new("multilog");
+        let mut multilog = testing::needs::command("multilog");
         multilog.args(["s4096", "n50"]).arg(logs);
         multilog
     });
@@ -75,11 +62,8 @@ fn multilog() {
 /// rotatelogs names each log after the time at which it begins.
 #[test]
 fn rotatelogs_by_time() {
-    if !is_installed("apache2-utils", "/usr/bin/rotatelogs") {
-        return;
-    }
     compare_program("*.log", |logs| {
-        let mut rotatelogs = Command::new("rotatelogs");
+        let mut rotatelogs = testing::needs::command("rotatelogs");
         rotatelogs.arg(logs.join("access.%H-%M-%S.log")).arg("1");
         rotatelogs
     });
@@ -87,11 +71,8 @@ fn rotatelogs_by_time() {
 
 #[test]
 fn rotatelogs_by_size() {
-    if !is_installed("apache2-utils", "/usr/bin/rotatelogs") {
-        return;
-    }
     compare_program("*.log*", |logs| {
-        let mut rotatelogs = Command::new("rotatelogs");
+        let mut rotatelogs = testing::needs::command("rotatelogs");
         rotatelogs.arg(logs.join("access.log")).arg("4K");
         rotatelogs
     });
@@ -100,11 +81,8 @@ fn rotatelogs_by_size() {
 /// rotatelogs writes to five logs in turn, and empties each before it writes to it again.
 #[test]
 fn rotatelogs_with_a_fixed_number_of_logs() {
-    if !is_installed("apache2-utils", "/usr/bin/rotatelogs") {
-        return;
-    }
     compare_program("*.log*", |logs| {
-        let mut rotatelogs = Command::new("rotatelogs");
+        let mut rotatelogs = testing::needs::command("rotatelogs");
         rotatelogs
             .args(["-n", "5"])
             .arg(logs.join("access.log"))
@@ -115,11 +93,8 @@ fn rotatelogs_with_a_fixed_number_of_logs() {
 
 #[test]
 fn cronolog() {
-    if !is_installed("cronolog", "/usr/bin/cronolog") {
-        return;
-    }
     compare_program("**/*.log", |logs| {
-        let mut cronolog = Command::new("cronolog");
+        let mut cronolog = testing::needs::command("cronolog");
         // A link leads to the log of this second.
         cronolog
             .arg("--link")

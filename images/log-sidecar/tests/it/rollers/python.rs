@@ -1,7 +1,5 @@
 //! The handlers of Python's module `logging.handlers`.
 
-use std::process::Command;
-
 use super::compare_program;
 
 /// Writes each line of the standard input with a handler, and runs a command after every hundred lines.
@@ -21,7 +19,7 @@ for number, line in enumerate(sys.stdin, 1):
 /// Tests a handler, which is given as its call in Python.
 fn compare_handler(handler: &str, command: &[&str]) {
     compare_program("app.log*", |logs| {
-        let mut python = Command::new("python3");
+        let mut python = testing::needs::command("python3");
         python.current_dir(logs);
         python.args(["-c", APPLICATION, handler]).args(command);
         python

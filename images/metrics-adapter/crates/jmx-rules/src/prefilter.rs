@@ -2,7 +2,7 @@
 //! value.
 //!
 //! If it does not depend on the value, the result of the rules is kept, and later scrapes need no patterns at all. With
-//! the rules for Kafka, the 16,000 attributes of `benches/rules.rs` take 4 ms in this way, and 156 ms if all patterns
+//! the rules for Kafka, the 16,000 attributes of the benchmark `rules` take 4 ms in this way, and 156 ms if all patterns
 //! are tried.
 //!
 //! # When the value does not matter

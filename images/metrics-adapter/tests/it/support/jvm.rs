@@ -1,7 +1,7 @@
 //! A real JVM as a child process, which runs the application of `tests/java`.
 //!
 //! ```ignore
-//! let Some(jdk) = Jdk::any("the name of the test") else { return };
+//! let Some(jdk) = Jdk::any() else { return };
 //! let mut jvm = Launch::new(&jdk).args(&["--port", "0"]).start();
 //! connect_to(jvm.port());
 //! jvm.command("gc");
@@ -51,13 +51,13 @@ pub(crate) struct Jvm {
 impl Jdk {
     /// The JDK to test with: `JAVA_HOME`, or the one on the path, or version 17 of those installed,
     /// or another. Without any, the test is skipped by its name, or fails if nothing may be skipped.
-    pub(crate) fn any(test: &str) -> Option<Self> {
-        Self::all(test).into_iter().next()
+    pub(crate) fn any() -> Option<Self> {
+        Self::all().into_iter().next()
     }
 
     /// The preferred JDK, and in `cargo xtask soak` one of each version. The bytes of other versions are recorded in
     /// `tests/transcripts`.
-    pub(crate) fn all(test: &str) -> Vec<Self> {
+    pub(crate) fn all() -> Vec<Self> {
         let mut found: Vec<Self> = Vec::new();
         for home in homes() {
             if let Some(jdk) = Self::at(&home)
@@ -68,7 +68,7 @@ impl Jdk {
         }
         found.truncate(testing::rng::amount(1, usize::MAX));
         if found.is_empty() {
-            skip::because(format!("{test} needs a JDK; run `cargo xtask setup`"));
+            skip::because("javac is not installed");
         }
         found
     }

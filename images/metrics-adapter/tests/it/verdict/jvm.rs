@@ -16,7 +16,7 @@ struct Pod {
 }
 
 fn start() -> Pod {
-    let jvm = Launch::new(&Jdk::any("verdict").unwrap()).agent().start();
+    let jvm = Launch::new(&Jdk::any().unwrap()).agent().start();
     let (adapter, _dir) = super::start(&format!(
         "{{type: jmx, name: shop, target: '127.0.0.1:{}'}}",
         jvm.port()
@@ -51,7 +51,7 @@ impl Scene for Pod {
 
 #[test]
 fn the_level_follows_the_faults() {
-    if Jdk::any("verdict").is_none() {
+    if Jdk::any().is_none() {
         return;
     }
     let faults: &[Fault<Pod>] = &[Fault {

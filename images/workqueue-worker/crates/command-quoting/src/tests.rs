@@ -149,7 +149,9 @@ fn a_name_stays_one_word_in_shell_texts() {
     }
     for name in NAMES {
         check(&["sh", "-c"], "cat {in} | cat", name);
-        check(&["bash", "-c"], "printf '%s' \"$(cat '{in}')\"", name);
+        if is_there("bash") {
+            check(&["bash", "-c"], "printf '%s' \"$(cat '{in}')\"", name);
+        }
     }
 }
 
@@ -182,6 +184,7 @@ const PROGRAMS: [&[&str]; 9] = [
 ];
 
 #[test]
+#[ignore = "needs interpreters; `cargo xtask test` runs it"]
 fn a_name_in_another_language_changes_nothing_or_is_refused() {
     let mut refused = 0;
     // The shell programs start Python.

@@ -14,8 +14,6 @@ use crate::redis::url::RedisUrl;
 use crate::redis::{Contact, Durability, RedisConfig, TlsSettings};
 use crate::store::QueueStore;
 
-const REDIS: [&str; 2] = ["redis-server", "redis-cli"];
-
 #[test]
 fn memory_and_disk_end_in_equal_states() {
     let dir = tempfile::tempdir().unwrap();
@@ -27,10 +25,8 @@ fn memory_and_disk_end_in_equal_states() {
 }
 
 #[test]
+#[ignore = "needs Redis; `cargo xtask test` runs it"]
 fn memory_and_redis_end_in_equal_states() {
-    if testing::skip::lacks(&REDIS) {
-        return;
-    }
     let primary = Redis::start(&[]);
     compare_on_redis(&primary.url(), Durability::Async);
     let _replica = primary.replica(&[]);
@@ -39,28 +35,22 @@ fn memory_and_redis_end_in_equal_states() {
 }
 
 #[test]
+#[ignore = "needs Valkey; `cargo xtask test` runs it"]
 fn memory_and_valkey_end_in_equal_states() {
-    if testing::skip::lacks(&["valkey-server", "redis-cli"]) {
-        return;
-    }
     let valkey = Redis::valkey(&["--appendonly", "yes", "--appendfsync", "always"]);
     compare_on_redis(&valkey.url(), Durability::AppendOnlyFile);
 }
 
 #[test]
+#[ignore = "needs Redis; `cargo xtask test` runs it"]
 fn memory_and_servers_of_sentinel_end_in_equal_states() {
-    if testing::skip::lacks(&REDIS) {
-        return;
-    }
     let sentinel = Sentinel::start(None);
     compare_on_redis(&sentinel.url(), Durability::Async);
 }
 
 #[test]
+#[ignore = "needs Redis; `cargo xtask test` runs it"]
 fn memory_and_a_cluster_end_in_equal_states() {
-    if testing::skip::lacks(&REDIS) {
-        return;
-    }
     let cluster = Cluster::start();
     compare_on_redis(&cluster.url(), Durability::Replicas(1));
 }

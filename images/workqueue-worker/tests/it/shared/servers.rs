@@ -1,7 +1,6 @@
 //! Redis servers that need a login, TLS or Sentinel, and those that are unfit for a queue.
 
 use std::net::TcpStream;
-use std::process::Command;
 
 use testing::redis::{Cluster, Redis, Sentinel};
 use testing::{Child, free_port, wait};
@@ -48,19 +47,24 @@ fn write_certificate(served: &Served, name: &str) -> [String; 2] {
 #[test]
 fn an_unfit_server_is_refused_with_the_setting_to_change() {
     let evicting = Redis::start(&["--maxmemory-policy", "allkeys-lru"]);
-    let version_7_0 = Redis::start(&["--appendonly", "yes"]);
-    let without_files = Redis::valkey(&[]);
-    let served = Served::new(COPY);
-    for (server, durability, remedy) in [
-        (evicting, "async", "maxmemory-policy noeviction"),
-        (version_7_0, "waitaof", "Redis 7.2 or Valkey"),
-        (without_files, "waitaof", "appendonly yes"),
-    ] {
-        let store = ["--store", &server.url(), "--redis-durability", durability];
-        let output = try_to_serve(&served, &store);
-        assert_eq!(output.status.code(), Some(2), "{output:?}");
-        assert!(stderr(&output).contains(remedy), "{output:?}");
+    assert_refused(&evicting, "async", "maxmemory-policy noeviction");
+    assert_refused(&Redis::valkey(&[]), "waitaof", "appendonly yes");
+}
+
+#[test]
+fn redis_7_0_is_refused_for_waitaof() {
+    if testing::redis::version() != (7, 0) {
+        return testing::skip::because("redis-server is not version 7.0");
     }
+    let server = Redis::start(&["--appendonly", "yes"]);
+    assert_refused(&server, "waitaof", "Redis 7.2 or Valkey");
+}
+
+fn assert_refused(server: &Redis, durability: &str, remedy: &str) {
+    let store = ["--store", &server.url(), "--redis-durability", durability];
+    let output = try_to_serve(&Served::new(COPY), &store);
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    assert!(stderr(&output).contains(remedy), "{output:?}");
 }
 
 /// Cloud providers forbid commands such as `CONFIG` and `KEYS`. The manual names the permissions of this user.
@@ -263,7 +267,7 @@ fn sentinel_may_have_a_login_of_its_own() {
     add_user(&sentinel.primary);
     let lock_out = ["acl", "setuser", "default", "resetpass", ">unknown"].map(str::to_owned);
     for command in [user_of_manual("finder", "other"), lock_out.to_vec()] {
-        let mut redis_cli = Command::new("redis-cli");
+        let mut redis_cli = testing::needs::command("redis-cli");
         redis_cli
             .args(["-p", &sentinel.port.to_string()])
             .args(command);

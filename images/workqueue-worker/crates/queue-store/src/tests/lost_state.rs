@@ -215,10 +215,8 @@ fn submission(id: &str) -> Request {
 }
 
 #[test]
+#[ignore = "needs Redis; `cargo xtask test` runs it"]
 fn nothing_is_lost_when_redis_comes_back_older_or_empty() {
-    if testing::skip::lacks(&REDIS) {
-        return;
-    }
     for seed in testing::rng::seeds(1) {
         println!("TEST_SEED={seed}");
         let mut simulation = Simulation::new(seed);
@@ -241,10 +239,8 @@ fn nothing_is_lost_when_redis_comes_back_older_or_empty() {
 }
 
 #[test]
+#[ignore = "needs Redis; `cargo xtask test` runs it"]
 fn a_queue_that_needs_several_transactions_is_restored_whole() {
-    if testing::skip::lacks(&REDIS) {
-        return;
-    }
     let mut simulation = Simulation::new(0);
     simulation.submit("early");
     assert_eq!(simulation.redis.query(&["save"]), "OK");
@@ -264,10 +260,8 @@ fn a_queue_that_needs_several_transactions_is_restored_whole() {
 }
 
 #[test]
+#[ignore = "needs Redis; `cargo xtask test` runs it"]
 fn the_owner_in_an_old_snapshot_leaves_the_queue_to_the_later_owner() {
-    if testing::skip::lacks(&REDIS) {
-        return;
-    }
     let mut simulation = Simulation::new(0);
     let first_dir = simulation.state.clone();
     assert_eq!(simulation.redis.query(&["save"]), "OK");
