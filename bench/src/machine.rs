@@ -135,5 +135,9 @@ pub(crate) fn find(program: &str) -> Result<PathBuf> {
     dirs.iter()
         .map(|dir| Path::new(dir).join(program))
         .find(|path| path.is_file())
-        .with_context(|| format!("{program} is not installed; run: cargo xtask setup"))
+        .with_context(|| {
+            format!(
+                "{program} is not installed; as root on Debian, `cargo xtask bench` installs it"
+            )
+        })
 }

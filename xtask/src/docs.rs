@@ -2,7 +2,7 @@
 //!
 //! Each image has a hidden command `docs FILE`. It replaces the text between
 //! `<!-- generated:NAME -->` and `<!-- /generated:NAME -->`. A test of every image fails when that
-//! text is outdated. The example program of `management` writes the tables that hold for all images.
+//! text is outdated. `tests/example-image` writes the tables that hold for all images.
 //!
 //! Unit tests write the schemas and the tables of configuration keys, so that no binary contains them: see the crate
 //! `config-docs`.
@@ -14,14 +14,7 @@ use crate::process::{all_images, cargo, command, run as run_command};
 
 /// Rewrites all generated tables and schemas.
 pub(crate) fn run() -> Result<()> {
-    let example = [
-        "run",
-        "--quiet",
-        "--package",
-        "management",
-        "--example",
-        "example-image",
-    ];
+    let example = ["run", "--quiet", "--package", "example-image"];
     run_command(cargo(&example).args(["--", "docs", "docs/operate/reference.md"]))?;
     elector_openapi()?;
     let images = all_images()?;

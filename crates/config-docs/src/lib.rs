@@ -4,7 +4,7 @@
 //! configuration file has a unit test `generated_files_are_current`. It fails if a file is outdated, and `cargo xtask
 //! docs` makes it write the file instead.
 //!
-//! The example program of `management` writes the tables that all images share, with [`management_page()`].
+//! `tests/example-image` writes the tables that all images share, with [`management_page()`].
 
 #![expect(
     clippy::unwrap_used,

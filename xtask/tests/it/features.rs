@@ -61,6 +61,9 @@ fn no_dependency_is_built_twice() {
     for member in with_list {
         missing.extend(missing_features(&all, &["--package", &member]));
     }
+    // `cargo xtask test` builds these packages together.
+    let tested = ["--workspace", "--exclude=bench", "--exclude=*-fuzz"];
+    missing.extend(missing_features(&all, &tested));
     assert!(missing.is_empty(), "{LIST} lacks: {missing:#?}");
 }
 
@@ -79,9 +82,14 @@ fn missing_features(all: &Dependencies, arguments: &[&str]) -> Vec<String> {
         let lacks = all
             .iter()
             .filter(|(other, _)| other == package)
-            .map(|(_, all)| all.difference(features).cloned().collect::<Vec<_>>())
-            .min_by_key(Vec::len)
-            .unwrap_or_default();
+            .map(|(_, all)| {
+                all.symmetric_difference(features)
+                    .cloned()
+                    .collect::<Vec<_>>()
+            })
+            .min_by_key(Vec::len);
+        // `cargo test` does not build the dependencies that only the tools have.
+        let Some(lacks) = lacks else { continue };
         missing.push(format!(
             "{package} with the features {lacks:?} (for {arguments:?})"
         ));

@@ -4,6 +4,7 @@ use std::net::{Ipv6Addr, TcpStream as Client};
 
 use axum::Router;
 use axum::routing::get;
+use testing::wait::LONGEST;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use super::*;
@@ -12,6 +13,15 @@ use crate::exchange::{FIRST_REQUEST_WAIT, STALL_TIME};
 /// How many bytes a connection of [`connect`] holds while its client does not read.
 const BUFFER_BYTES: usize = 1024;
 const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n";
+
+/// Lets other tasks run until a condition is true.
+async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let start = std::time::Instant::now();
+    while !holds() {
+        assert!(start.elapsed() < LONGEST, "waited {LONGEST:?} until {what}");
+        tokio::task::yield_now().await;
+    }
+}
 
 /// A descriptor that is far from the limit.
 const DESCRIPTOR: RawFd = 3;
@@ -113,7 +123,9 @@ fn the_last_descriptors_are_reserved() {
 
 #[tokio::test]
 async fn a_closed_listener_refuses_until_it_is_opened_again() {
-    let listener = Listener::new("test", TcpListener::bind("127.0.0.1:0").unwrap(), 8).unwrap();
+    // The port stays reserved while the listener is closed, so that no other test gets it.
+    let address = testing::free_address();
+    let listener = Listener::new("test", TcpListener::bind(address).unwrap(), 8).unwrap();
     let listener = Arc::new(listener);
     let serving = Arc::clone(&listener);
     let tasks = TaskTracker::new();
@@ -123,16 +135,17 @@ async fn a_closed_listener_refuses_until_it_is_opened_again() {
             .await;
     });
     let greeted = || async {
-        let addr = listener.addr();
-        let read = move || Client::connect(addr).and_then(io::read_to_string);
+        let read = move || testing::http::connect(address, LONGEST).and_then(io::read_to_string);
         tokio::task::spawn_blocking(read).await.unwrap()
     };
     assert_eq!(greeted().await.unwrap(), "hello");
     listener.close();
-    while greeted().await.is_ok() {}
-    while listener.reopen().is_err() {
-        tokio::task::yield_now().await;
-    }
+    // The client does not read here. If the socket closes during its handshake, it may never get a reset.
+    until("connections are refused", || {
+        Client::connect(address).is_err()
+    })
+    .await;
+    until("the listener is open", || listener.reopen().is_ok()).await;
     assert_eq!(greeted().await.unwrap(), "hello");
 }
 
@@ -174,9 +187,7 @@ async fn clients_beyond_the_connection_limit_get_the_refusal() {
     });
 
     let _first = TcpStream::connect(addr).await.unwrap();
-    while listener.connections().open == 0 {
-        tokio::task::yield_now().await;
-    }
+    until("a client is connected", || listener.connections().open > 0).await;
     let mut second = TcpStream::connect(addr).await.unwrap();
     let mut reply = String::new();
     second.read_to_string(&mut reply).await.unwrap();

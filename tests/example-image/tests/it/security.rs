@@ -126,7 +126,7 @@ fn quitquitquit_accepts_a_local_client_with_a_mapped_address() {
     let mut shared = shared();
     shared.admin_addr = "[::ffff:127.0.0.1]:0".parse().unwrap();
     if TcpListener::bind(shared.admin_addr).is_err() {
-        return testing::skip::because("this kernel has no IPv6");
+        return testing::skip::because("this machine has no IPv6");
     }
     let token = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&token, "secret").unwrap();

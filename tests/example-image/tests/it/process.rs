@@ -10,19 +10,9 @@ use testing::{Child, Signal, child};
 
 use crate::support::{get, post};
 
-/// Returns the path of the example image. Cargo builds it with the tests, in the directory `examples` beside theirs.
+/// Returns the path of the example image.
 pub(crate) fn program() -> PathBuf {
-    let here = std::env::current_exe().unwrap();
-    let path = here
-        .parent()
-        .unwrap()
-        .with_file_name("examples")
-        .join("example-image");
-    assert!(
-        path.exists(),
-        "build it: cargo build -p management --example example-image"
-    );
-    path
+    env!("CARGO_BIN_EXE_example-image").into()
 }
 
 pub(crate) fn finished(args: &[&str], env: &[(&str, &str)]) -> Output {

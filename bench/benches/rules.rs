@@ -1,4 +1,4 @@
-//! The cost of rules: a JVM with 2,000 beans and 16,000 attributes, seen for the first time and seen
+//! Measures JMX rules: a JVM with 2,000 beans and 16,000 attributes, seen for the first time and seen
 //! again.
 
 use criterion::{Criterion, criterion_group, criterion_main};
@@ -42,7 +42,7 @@ fn scrape(rules: &mut Rules, beans: &[ObjectName], infos: &[AttributeInfo], valu
 
 fn rules(c: &mut Criterion) {
     let none: &[(&str, &str)] = &[];
-    let text = include_str!("../tests/rules/kafka.yml");
+    let text = include_str!("../../images/metrics-adapter/tests/rules/kafka.yml");
     let config = JmxConfig::parse("rules.yml".as_ref(), text, &none).expect("a file of our own");
     let name = |index| {
         let text = format!(

@@ -1,4 +1,4 @@
-//! Measures the core without a socket: a cached line, an uncached line, and a line with a unique
+//! Measures metrics-adapter's core without a socket: a cached line, an uncached line, and a line with a unique
 //! name.
 
 use std::hint::black_box;

@@ -1,4 +1,4 @@
-//! Measures an uncached line: parsing it, and mapping it with a file of 100 rules.
+//! Measures an uncached statsd line: parsing it, and mapping it with a file of 100 rules.
 
 use std::fmt::Write as _;
 use std::hint::black_box;
