@@ -18,4 +18,8 @@ jobs:
       - uses: actions/checkout@v4
       # Installs the toolchain that rust-toolchain.toml names.
       - run: rustup toolchain install
+      # Provides the versions of Compose with which a test loads the recipes.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" .ci/run

@@ -9,9 +9,10 @@ use anyhow::Result;
 use self::changes::Changes;
 use crate::process::{Selection, cargo, chosen_images, run as run_command};
 use crate::steps::Steps;
+use crate::test::while_installing;
 
-/// The commands of xtask that check everything. The first is the test command of the README.
-const COMPLETE: [&str; 4] = ["test", "lint", "e2e", "kubernetes --short"];
+/// The commands of xtask that check everything that `cargo test` does not.
+const COMPLETE: [&str; 4] = ["test --remaining", "lint", "e2e", "kubernetes --short"];
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -37,6 +38,9 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         },
     };
     let commands = commands(&changes);
+    if changes.touches_all {
+        println!("cargo test");
+    }
     for command in &commands {
         println!("cargo xtask {command}");
     }
@@ -46,6 +50,11 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
 
     let start = Instant::now();
     let mut steps = Steps::default();
+    if changes.touches_all {
+        steps.run("cargo test", || {
+            while_installing(|| run_command(&mut cargo(&["test", "--no-fail-fast"])))
+        });
+    }
     for command in &commands {
         std::thread::scope(|scope| {
             if command.starts_with("lint") {

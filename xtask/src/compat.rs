@@ -43,7 +43,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     let mut steps = Steps::default();
     let nextest = steps
         .run("setup", setup::for_tests)
-        .and_then(|()| steps.run("build", || dist::test_binaries(&images)))
+        .and_then(|()| steps.run("build", || dist::binaries(&images, dist::TEST)))
         .and_then(|binaries| {
             steps.run(&format!("build {LAST_RELEASE}"), || {
                 release.tests_against(&images, &binaries)

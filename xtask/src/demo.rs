@@ -12,9 +12,8 @@ mod sharded_cache;
 mod workqueue;
 mod workqueue_redis;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use e2e::compose::Compose;
-use e2e::docker;
 use e2e::main_containers::{self, MainContainer};
 
 use crate::steps::concurrently;
@@ -135,10 +134,6 @@ pub(crate) fn prepare(
     profile: &str,
 ) -> Result<()> {
     setup::for_containers()?;
-    ensure!(
-        docker::engine_is_reachable(),
-        "cannot reach the Docker daemon; start it, and run this command as root or as a member of the docker group"
-    );
 
     let tag = tag(profile);
     e2e::compose::use_tag(images, &tag);

@@ -114,11 +114,11 @@ pub(crate) fn build_for(
     Ok(missing)
 }
 
-/// Builds the binaries that the tests run, and returns their directory.
-pub(crate) fn test_binaries(images: &[String]) -> Result<PathBuf> {
+/// Builds binaries without copying them to `dist/`, and returns their directory.
+pub(crate) fn binaries(images: &[String], profile: &str) -> Result<PathBuf> {
     let target = Target::of_this_machine()?;
-    compile(images, TEST, &target)?;
-    Ok(built(TEST, &target.triple()))
+    compile(images, profile, &target)?;
+    Ok(built(profile, &target.triple()))
 }
 
 fn compile(images: &[String], profile: &str, target: &Target) -> Result<()> {

@@ -1,7 +1,6 @@
 //! `e2e`: builds the images, and runs the tests that start them in containers.
 
-use anyhow::{Result, ensure};
-use e2e::docker;
+use anyhow::Result;
 
 use crate::nextest::Nextest;
 use crate::process::{Selection, chosen_images, recipes_of};
@@ -78,7 +77,7 @@ pub(crate) fn tests_of(selected: &[String]) -> Result<(Nextest, Vec<String>)> {
 
 /// The tests in containers, with further arguments of nextest.
 pub(crate) fn nextest(further: Vec<String>) -> Nextest {
-    let mut arguments = ["--package", "e2e", "--test", "it"]
+    let mut arguments = ["--package", "e2e", "--test", "containers"]
         .map(String::from)
         .to_vec();
     arguments.extend(further);
@@ -87,12 +86,8 @@ pub(crate) fn nextest(further: Vec<String>) -> Nextest {
 
 /// Installs the tools, and provides the images of other projects.
 pub(crate) fn prepare() -> Result<()> {
-    setup::for_tests_in_containers()?;
-    ensure!(
-        docker::engine_is_reachable(),
-        "cannot reach the Docker daemon, so no container test has run; start it, for example with \
-         `service docker start`"
-    );
+    setup::for_containers()?;
+    setup::for_tests()?;
     stand_ins::provide(&e2e::main_containers::ALL)
 }
 
@@ -130,7 +125,7 @@ mod tests {
         filters.extend(OF_ALL_IMAGES.map(String::from));
 
         let mut tests = Vec::new();
-        for entry in std::fs::read_dir(e2e::root().join("tests/e2e/tests/it")).unwrap() {
+        for entry in std::fs::read_dir(e2e::root().join("tests/e2e/tests/containers")).unwrap() {
             let path = entry.unwrap().path();
             let module = path.file_stem().unwrap().display();
             let source = std::fs::read_to_string(&path).unwrap_or_default();

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result};
 use e2e::docker;
 
 use crate::dist::contents::Contents;
@@ -25,10 +25,9 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
-    ensure!(
-        docker::engine_is_reachable(),
-        "cannot reach the Docker daemon; start it, for example with `service docker start`"
-    );
+    docker::docker(&["version"]).context(
+        "cannot reach the Docker daemon; start it, for example with `service docker start`",
+    )?;
     if args.main_containers {
         stand_ins::provide(&e2e::main_containers::ALL)?;
         for (variable, image) in e2e::main_containers::variables() {

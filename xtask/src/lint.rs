@@ -15,9 +15,12 @@ pub(crate) fn run(selection: &Selection) -> Result<bool> {
     let mut doc = cargo(&["doc", "--quiet", "--no-deps"]);
     if selection.images.is_empty() {
         // The workspace has the fuzz targets too.
-        clippy.args(["--workspace", "--features", "e2e/release"]);
+        clippy.arg("--workspace");
         doc.args(["--workspace", "--exclude", "*-fuzz"]);
+    } else {
+        clippy.arg("--package=e2e");
     }
+    clippy.args(["--features", "e2e/release"]);
     if images.iter().any(|image| image == "leader-elector") {
         clippy.args(["--features", compat::UPGRADE_FEATURE]);
     }
@@ -29,11 +32,6 @@ pub(crate) fn run(selection: &Selection) -> Result<bool> {
     clippy
         .args(selection.packages())
         .args(["--", "-D", "warnings"]);
-    // Cargo leaves out the tests in containers unless they are named, and ignores names beside `--all-targets`.
-    let mut clippy_e2e = cargo(&["clippy", "--quiet", "--package", "e2e"]);
-    clippy_e2e
-        .args(["--test", "it", "--test", "kubernetes"])
-        .args(["--features", "e2e/release", "--", "-D", "warnings"]);
     doc.args(selection.packages())
         .env("RUSTDOCFLAGS", "-D warnings");
     // The check for advisories is left out, because it needs a network.
@@ -54,10 +52,7 @@ pub(crate) fn run(selection: &Selection) -> Result<bool> {
     steps.run("python", || python::check(&e2e::root()));
     steps.run("links", site::run);
     steps.run("deny", || run_command(&mut deny));
-    steps.run("clippy", || {
-        run_command(&mut clippy)?;
-        run_command(&mut clippy_e2e)
-    });
+    steps.run("clippy", || run_command(&mut clippy));
     steps.run("docs", || run_command(&mut doc));
     Ok(steps.finish())
 }

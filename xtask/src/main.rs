@@ -32,6 +32,7 @@ mod stand_ins;
 mod steps;
 mod test;
 
+use std::net::SocketAddr;
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -63,9 +64,12 @@ enum Task {
     Release(release::Args),
     /// Build and start the README's first example: an application with a sidecar.
     Try,
+    /// The application of `try`, where no container can run.
+    #[command(hide = true)]
+    SendOrders { statsd: SocketAddr },
     /// Start an example, break it, and show how it recovers.
     Demo(demo::Args),
-    /// Run the unit and integration tests, which need no containers.
+    /// Run all tests that need no containers, including those with real servers.
     Test(test::Args),
     /// Build the images, and run the end-to-end tests in containers.
     E2e(Selection),
@@ -73,7 +77,7 @@ enum Task {
     Kubernetes(kubernetes::Args),
     /// Check formatting, licences, Rust and Python lints, links in the manual, and rustdoc.
     Lint(Selection),
-    /// Run all pre-merge checks: test, lint, e2e and kubernetes --short.
+    /// Run all pre-merge checks: `cargo test`, test, lint, e2e and kubernetes --short.
     Ci(ci::Args),
     /// Run the integration tests of the last released commit against today's binaries.
     Compat(compat::Args),
@@ -101,12 +105,13 @@ enum Task {
 fn main() -> ExitCode {
     let done = |()| true;
     let result = match Args::parse().command {
-        Task::Setup => setup::run().map(done),
+        Task::Setup => Ok(setup::run()),
         Task::Dist(args) => dist::run(&args).map(done),
         Task::Images(args) => images::run(&args).map(done),
         Task::Recipes(args) => recipes::run(&args).map(done),
         Task::Release(args) => release::run(&args).map(done),
         Task::Try => first_example::run().map(done),
+        Task::SendOrders { statsd } => first_example::send_orders(statsd).map(done),
         Task::Demo(args) => demo::run(&args).map(done),
         // These commands print what failed in their last lines.
         Task::Test(args) => test::run(&args),
@@ -139,9 +144,11 @@ fn bench(arguments: &[String]) -> Result<()> {
     if images.iter().any(|image| arguments.contains(image)) {
         images.retain(|image| arguments.contains(image));
     }
-    let needs_binaries = !arguments
-        .iter()
-        .any(|it| it.starts_with("--binary") || it == "--help" || it == "-h");
+    let is_help = arguments.iter().any(|it| it == "--help" || it == "-h");
+    if !is_help {
+        setup::for_benchmarks();
+    }
+    let needs_binaries = !is_help && !arguments.iter().any(|it| it.starts_with("--binary"));
     if needs_binaries {
         // The directory dist/ may have the binaries of tests, which are several times slower.
         dist::build(&images, "dist")?;

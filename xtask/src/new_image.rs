@@ -130,7 +130,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         write(&fill(path, &values), &fill(text, &values))?;
     }
 
-    let tests = "tests/e2e/tests/it/images.rs";
+    let tests = "tests/e2e/tests/containers/images.rs";
     write(tests, &(read(tests)? + &fill(END_TO_END, &values)))?;
     add_after_images("README.md", "](images/", &fill(README_ROW, &values))?;
     let contents = fill(CONTENTS_LINES, &values);

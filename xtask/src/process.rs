@@ -54,6 +54,7 @@ pub(crate) fn cargo(arguments: &[&str]) -> Command {
             cargo.env_remove(&name);
         }
     }
+    cargo.env(testing::skip::UNDER_XTASK, "1");
     cargo
 }
 

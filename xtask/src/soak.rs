@@ -129,7 +129,7 @@ const RUNS: [Run; 22] = [
         image: "metrics-adapter",
         repetitions: 1,
         amount: THOROUGH,
-        cargo: "test --release -p metrics-adapter -p jmx",
+        cargo: "test --release -p metrics-adapter -p jmx --lib --test it",
     },
     Run {
         image: "scatter-gather",
@@ -141,7 +141,7 @@ const RUNS: [Run; 22] = [
         image: "workqueue-worker",
         repetitions: 1,
         amount: FEW_SEEDS,
-        cargo: "test --release -p queue -p queue-store -p command-quoting -p workqueue-worker --lib",
+        cargo: "test --release -p queue -p queue-store -p command-quoting -p workqueue-worker --lib -- --include-ignored",
     },
     Run {
         image: "leader-elector",
@@ -154,13 +154,13 @@ const RUNS: [Run; 22] = [
         image: "container-init",
         repetitions: 1,
         amount: CHAOS,
-        cargo: "test -p e2e --test it document_search::soak -- --nocapture",
+        cargo: "test -p e2e --test containers document_search::soak -- --nocapture",
     },
     Run {
         image: "container-init",
         repetitions: 1,
         amount: THOROUGH,
-        cargo: "test -p e2e --test it overload:: -- --nocapture --test-threads 1",
+        cargo: "test -p e2e --test containers overload:: -- --nocapture --test-threads 1",
     },
 ];
 /// Number of seeds for a simulation, beginning with `TEST_SEED`.

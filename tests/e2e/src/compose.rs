@@ -1,5 +1,7 @@
 //! Starts a recipe of `compose/` as a project of its own, and removes it when the value is dropped.
 
+pub mod versions;
+
 use std::collections::hash_map::RandomState;
 use std::fs;
 use std::hash::{BuildHasher, Hasher};
@@ -44,21 +46,6 @@ pub struct Compose {
     settings: Vec<(&'static str, &'static str)>,
     /// Whether the containers keep running after the value is dropped.
     kept: AtomicBool,
-}
-
-/// Whether this machine has `docker compose` in a version that can run the recipes.
-#[must_use]
-pub fn is_installed() -> bool {
-    // Some builds do not know their version number. This recipe needs the newest features.
-    let recipe = root().join("compose/workqueue-redis.yml");
-    docker(&[
-        "compose",
-        "-f",
-        &recipe.to_string_lossy(),
-        "config",
-        "--quiet",
-    ])
-    .is_ok()
 }
 
 /// Lets all projects of this process run these images with another tag than that of the fragments. Only the first call

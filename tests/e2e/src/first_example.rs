@@ -1,11 +1,11 @@
 //! The first example of the README, `compose/first/compose.yml`.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Result;
 use testing::http;
 
-use crate::compose::Compose;
 use crate::wait;
 
 const COUNTED_WITHIN: Duration = Duration::from_secs(60);
@@ -14,8 +14,7 @@ const COUNTED_WITHIN: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// The line does not appear in time.
-pub fn orders(compose: &Compose) -> Result<String> {
-    let page = compose.address("metrics", 9102)?;
+pub fn orders(page: SocketAddr) -> Result<String> {
     wait::until("an order in /metrics", COUNTED_WITHIN, || {
         let text = http::get(page, "/metrics")?.text();
         Ok(text

@@ -5,6 +5,7 @@ use crate::process::command;
 
 /// The commands for the changes that a shell script makes. Its function `edit` changes or creates a file.
 fn commands_after(script: &str) -> Vec<String> {
+    testing::needs::program("git");
     const START: &str = r#"
         edit() { mkdir -p "$(dirname "$1")"; echo line >> "$1"; }
         commit() { git add -A; git -c user.name=test -c user.email=test@example.com commit -qm change; }

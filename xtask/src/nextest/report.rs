@@ -1,5 +1,6 @@
 //! Reads the results of tests from the JUnit report of nextest.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use anyhow::{Context, Result};
@@ -65,7 +66,7 @@ impl Report {
         Ok(Self(cases))
     }
 
-    /// Lines with the slowest tests, and with the reason of each test that was skipped or has failed.
+    /// Lines with the slowest tests, the panic of each failed test, and the number of skipped tests by reason.
     pub(super) fn details(&self) -> String {
         let mut text = "\nThe slowest tests:\n".to_owned();
         // Writing to a string cannot fail.
@@ -76,13 +77,27 @@ impl Report {
                 case.seconds, case.binary, case.name
             );
         }
+        let mut skipped = BTreeMap::<&str, usize>::new();
         for case in &self.0 {
-            let Case { binary, name, .. } = case;
-            let _ = match case.outcome() {
-                Outcome::Passed => Ok(()),
-                Outcome::Failed => write!(text, "failed: {binary} {name}\n{}", case.panic()),
-                Outcome::Skipped { reason } => writeln!(text, "skipped: {binary} {name}: {reason}"),
-            };
+            match case.outcome() {
+                Outcome::Passed => {}
+                Outcome::Failed => {
+                    let _ = write!(
+                        text,
+                        "failed: {} {}\n{}",
+                        case.binary,
+                        case.name,
+                        case.panic()
+                    );
+                }
+                Outcome::Skipped { reason } => *skipped.entry(reason).or_default() += 1,
+            }
+        }
+        if !skipped.is_empty() {
+            text += "\nSkipped tests, by the first thing that each lacked:\n";
+        }
+        for (reason, count) in skipped {
+            let _ = writeln!(text, "{count:>7}  {reason}");
         }
         text
     }
@@ -165,14 +180,15 @@ stack backtrace:
                  <testcase name="fast" classname="a::it" time="0.1"><system-out>ok</system-out></testcase>
                  <testcase name="red" classname="a::it" time="2.0"><failure type="exit 101">why</failure></testcase>
                  <testcase name="browser" classname="a::it" time="0.2"><system-out>running 1 test
-{}chromium &amp; fonts are missing
+{0}chromium &amp; fonts are missing
 ok</system-out><system-err/></testcase>
+                 <testcase name="page" classname="a::it" time="0.2"><system-out>page: {0}chromium &amp; fonts are missing</system-out></testcase>
                </testsuite></testsuites>"#,
             skip::MARK
         );
         let report = Report::parse(&junit).unwrap();
 
-        assert_eq!(report.totals(), "1 passed, 1 failed, 1 skipped");
+        assert_eq!(report.totals(), "1 passed, 1 failed, 2 skipped");
         let details = report.details();
         assert!(
             details.contains("slowest tests:\n    2.0 s  a::it red\n"),
@@ -180,7 +196,7 @@ ok</system-out><system-err/></testcase>
         );
         assert_eq!(report.failed(), ["a::it red"]);
         assert!(
-            details.contains("skipped: a::it browser: chromium & fonts are missing\n"),
+            details.ends_with("lacked:\n      2  chromium & fonts are missing\n"),
             "{details}"
         );
     }

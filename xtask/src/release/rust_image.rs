@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use e2e::docker::has_image;
+use e2e::main_containers::SUITE;
 
 use super::target::Target;
 use super::{read, sha256};
@@ -63,7 +64,7 @@ fn build(name: &str) -> Result<()> {
         format!("ENV CARGO_HOME={CARGO_HOME}"),
         format!("ENV PATH={PREFIX}/bin:/usr/bin:/bin"),
     ];
-    stand_ins::import(name, &packages, &hooks, &settings)
+    stand_ins::import(name, SUITE, &packages, &hooks, &settings)
 }
 
 /// The files and directories of a toolchain that `cargo xtask dist` needs.

@@ -1,18 +1,20 @@
-//! Runs the tests of a dry run, which are in `tests/e2e/tests/it/release.rs` and the directory beside it.
+//! Runs the tests of a dry run, which are in `tests/e2e/tests/containers/release.rs` and the directory beside it.
 
 use anyhow::Result;
 
 use super::{TemporaryName, rust_image, target};
 use crate::process::run as run_command;
 use crate::steps::Steps;
-use crate::{end_to_end, images};
+use crate::{end_to_end, images, setup};
 
 /// The image that is compiled by its Dockerfile. All Dockerfiles compile alike, and this binary is the smallest.
 const COMPILED_IMAGE: &str = "container-init";
 
 /// Tests a release whose binaries were built with this profile. Returns `None` if the tests could not run or failed.
 pub(super) fn run(steps: &mut Steps, profile: &str) -> Option<()> {
-    steps.run("setup", end_to_end::prepare)?;
+    steps.run("setup", || {
+        setup::for_dry_run().and_then(|()| end_to_end::prepare())
+    })?;
     // Compiling may take longer than a test is allowed to.
     let compiled = steps.run("compile", compile_in_docker)?;
 

@@ -1,38 +1,42 @@
 //! Installs cargo subcommands. Compiling one takes longer than all tests, so a prebuilt binary from conda-forge is
 //! preferred. Debian 12 has no such packages.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 
 use super::conda;
-use crate::process::{cargo, cargo_home, run as run_command, succeeds};
+use crate::process::{cargo, cargo_home, output_of, run as run_command};
 
 /// A program `cargo-NAME`, which has the same name on conda-forge and on crates.io.
 pub(super) struct CargoTool {
     name: &'static str,
-    /// The version to install. One that the machine has already is used whatever its version.
+    /// The version to install.
     version: &'static str,
+    /// Arguments of cargo that succeed if the machine has a suitable version already.
+    trial: &'static [&'static str],
 }
 
 pub(super) const NEXTEST: CargoTool = CargoTool {
     name: "nextest",
     version: "0.9.132",
+    trial: &["nextest", "show-config", "version"],
 };
 
 pub(super) const DENY: CargoTool = CargoTool {
     name: "deny",
     version: "0.19.0",
+    trial: &["deny", "--version"],
 };
 
 impl CargoTool {
     /// Installs the tool, unless cargo finds it.
     pub(super) fn install(&self) -> Result<()> {
         let program = self.program();
-        if self.is_installed() {
+        let Err(rejection) = self.check() else {
             println!("setup: found {program}");
             return Ok(());
-        }
+        };
 
-        println!("setup: {program} is missing");
+        println!("setup: installing {program}, because {rejection:#}");
         match self.download() {
             Ok(()) => return Ok(()),
             Err(error) => {
@@ -48,15 +52,14 @@ impl CargoTool {
         format!("cargo-{}", self.name)
     }
 
-    fn is_installed(&self) -> bool {
+    fn check(&self) -> Result<()> {
         // Cargo also finds its commands in its own directory, which may be missing in `PATH`.
-        succeeds(env!("CARGO"), &[self.name, "--version"])
+        output_of(env!("CARGO"), self.trial).map(drop)
     }
 
     /// Installs the prebuilt binary into the cache, and links it where cargo looks for subcommands.
     fn download(&self) -> Result<()> {
         conda::install(&self.program(), self.version, &cargo_home().join("bin"))?;
-        ensure!(self.is_installed(), "the downloaded program does not run");
-        Ok(())
+        self.check()
     }
 }

@@ -2,28 +2,42 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow};
+use e2e::compose::versions::{self, NEWEST, TESTED};
 
-use super::conda;
+use super::{apt, conda, on_path, packages};
 
-const VERSION: &str = "5.5.1";
-
-/// Installs Compose, unless the machine has a version that is new enough.
+/// Installs Compose, unless the machine has a version that loads the recipes.
 pub(super) fn install() -> Result<()> {
-    if e2e::compose::is_installed() {
+    let Err(rejection) = versions::check_installed() else {
         println!("setup: found docker compose");
         return Ok(());
-    }
+    };
 
-    println!("setup: docker compose is missing or too old");
-    conda::install("docker-compose", VERSION, &plugin_dir()?).context(
-        "`docker compose` 2.24 or later is missing; install it as https://docs.docker.com/compose/install/ says",
-    )?;
-    ensure!(
-        e2e::compose::is_installed(),
-        "Docker does not find the downloaded plug-in; try `docker compose version`"
-    );
+    let installed = if on_path("micromamba") || apt::is_debian_12() {
+        conda::install("docker-compose", NEWEST, &plugin_dir()?)
+    } else {
+        apt::install(&[packages::COMPOSE])
+    };
+    installed
+        .map_err(|error| anyhow!("{rejection:#}; Compose could not be installed: {error:#}"))?;
+    versions::check_installed()?;
+    println!("setup: installed Compose, because {rejection:#}");
     Ok(())
+}
+
+/// Installs the versions with which a test loads the recipes.
+pub(super) fn install_tested_versions() {
+    for version in TESTED {
+        let package = format!("docker-compose={version}");
+        if !versions::program(version).exists()
+            && let Err(error) = conda::create(&versions::prefix(version), &[&package])
+        {
+            println!(
+                "setup: Compose {version} is missing, so the recipes are not loaded with it: {error:#}"
+            );
+        }
+    }
 }
 
 /// The directory in which the Docker client of this user looks for plug-ins.

@@ -3,11 +3,9 @@
 //! containerd and runc come with every Docker engine. They are never installed here, because Debian's packages would
 //! replace those of an engine from another source.
 
-use std::path::Path;
-
 use anyhow::{Context, Result};
 
-use super::{Need, conda, install_with, on_path};
+use super::{apt, conda, on_path, packages};
 
 const CLIENT: &str = "kubernetes-client=1.34";
 /// Packages of conda-forge, and a program of each.
@@ -19,48 +17,10 @@ const FROM_CONDA: [(&str, &str); 5] = [
     ("coredns=1.8", "coredns"),
 ];
 
-const FROM_DEBIAN: [Need; 7] = [
-    Need {
-        package: "containernetworking-plugins",
-        purpose: "pod networking",
-        is_installed: || Path::new("/usr/lib/cni/bridge").exists(),
-    },
-    Need {
-        package: "conntrack",
-        purpose: "a program that kube-proxy calls",
-        is_installed: || on_path("conntrack"),
-    },
-    Need {
-        package: "iptables",
-        purpose: "routing to Service addresses",
-        is_installed: || on_path("iptables"),
-    },
-    Need {
-        package: "iproute2",
-        purpose: "node networking",
-        is_installed: || on_path("ip"),
-    },
-    Need {
-        package: "openssl",
-        purpose: "the certificates of the cluster",
-        is_installed: || on_path("openssl"),
-    },
-    Need {
-        package: "busybox-static",
-        purpose: "the applications of tests on the node",
-        is_installed: || on_path("busybox"),
-    },
-    Need {
-        package: "redis-server",
-        purpose: "a real Redis on the node",
-        is_installed: || on_path("redis-server"),
-    },
-];
-
 /// Installs what it can, and names the rest. Without a node, only the tests that need one are skipped.
 pub(super) fn install() {
     install_helm();
-    let from_debian = install_with(&[&FROM_DEBIAN], &["--no-install-recommends", "--no-remove"]);
+    let from_debian = apt::install(&[packages::KUBERNETES_NODE]);
     for error in [from_debian.err(), install_from_conda().err()]
         .into_iter()
         .flatten()

@@ -2,6 +2,7 @@
 
 mod blocks;
 mod components;
+mod compose_versions;
 mod helm;
 mod kustomize;
 mod manifests;

@@ -18,7 +18,7 @@ fn every_guide_has_a_test_that_follows_it() {
         guides += 1;
 
         let recipe = path.file_stem().expect("a name").to_string_lossy();
-        let module = format!("tests/e2e/tests/it/{}.rs", recipe.replace('-', "_"));
+        let module = format!("tests/e2e/tests/containers/{}.rs", recipe.replace('-', "_"));
         let tests = std::fs::read_to_string(root().join(&module)).expect(&module);
         let call = format!("guide::follow(\"{recipe}\")");
         assert!(tests.contains(&call), "{module} has no {call}");

@@ -157,7 +157,7 @@ fn the_first_example_of_the_readme_counts_orders() -> Result<()> {
     let compose = Compose::of_file(&file, "first")?
         .with("PORT", "0")
         .started()?;
-    e2e::first_example::orders(&compose).map(drop)
+    e2e::first_example::orders(compose.address("metrics", 9102)?).map(drop)
 }
 
 impl Project {
