@@ -15,6 +15,7 @@ mod dist;
 mod docs;
 mod end_to_end;
 mod first_example;
+mod fresh;
 mod images;
 mod kubernetes;
 mod lint;
@@ -81,6 +82,8 @@ enum Task {
     Ci(ci::Args),
     /// Run the integration tests of the last released commit against today's binaries.
     Compat(compat::Args),
+    /// Run the README's commands and `test` in a minimal container of Debian 13.
+    Fresh,
     /// Run the long tests that `ci` leaves out, with many seeds and under load.
     Soak(soak::Args),
     /// Benchmark an image against the tool that it replaces, and write docs/benchmarks.md.
@@ -120,6 +123,7 @@ fn main() -> ExitCode {
         Task::Lint(selection) => lint::run(&selection),
         Task::Ci(args) => ci::run(&args),
         Task::Compat(args) => compat::run(&args),
+        Task::Fresh => fresh::run(),
         Task::Soak(args) => soak::run(&args),
         Task::Bench { arguments } => bench(&arguments).map(done),
         Task::NewImage(args) => new_image::run(&args).map(done),
