@@ -52,6 +52,7 @@ mod tests {
 
     #[test]
     fn the_directory_is_complete_and_is_never_overwritten() {
+        testing::needs::program("git");
         let project = tempfile::tempdir().unwrap();
         let args = Args {
             dir: project.path().join("patterns"),

@@ -1,7 +1,9 @@
 //! Checks the file system of the temporary directory for properties that FUSE, NFS and others may lack.
 
 use std::fs::File;
-use std::path::Path;
+use std::os::unix::fs::{FileExt, MetadataExt};
+
+use rustix::fs::{SeekFrom, seek};
 
 use crate::skip;
 
@@ -10,8 +12,12 @@ use crate::skip;
 pub enum Property {
     /// Each file has the time of its creation.
     BirthTimes,
+    /// A reader can skip the holes of a sparse file.
+    Holes,
     /// A file's name may have 255 bytes.
     LongNames,
+    /// A deleted file that is still open has no name. NFS and FUSE give it a hidden one.
+    Unlinking,
 }
 
 /// Whether the temporary directory lacks a property, in which case the running test is marked as skipped.
@@ -20,24 +26,43 @@ pub enum Property {
 /// The test must not be skipped; see [`skip::because`].
 #[must_use]
 pub fn lacks(property: Property) -> bool {
-    let dir = tempfile::tempdir().unwrap();
-    let dir = dir.path();
-    let (is_present, name) = match property {
-        Property::BirthTimes => (has_birth_times(dir), "birth times"),
-        Property::LongNames => (has_long_names(dir), "names of 255 bytes"),
-    };
-    if !is_present {
-        skip::because(format!("the file system of TMPDIR lacks {name}"));
-    }
-    !is_present
+    reason_to_skip(property).map(skip::because).is_some()
 }
 
-fn has_birth_times(dir: &Path) -> bool {
-    let file = File::create(dir.join("file")).unwrap();
+/// Ends the running test with [`skip::now`], if the temporary directory lacks a property.
+pub fn require(property: Property) {
+    if let Some(reason) = reason_to_skip(property) {
+        skip::now(reason);
+    }
+}
+
+fn reason_to_skip(property: Property) -> Option<String> {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("file");
+    let file = File::create(&path).unwrap();
+    let (is_present, name) = match property {
+        Property::BirthTimes => (has_birth_time(&file), "birth times"),
+        Property::Holes => (reports_holes(&file), "SEEK_DATA"),
+        Property::LongNames => {
+            let created = File::create(dir.path().join("x".repeat(255)));
+            (created.is_ok(), "names of 255 bytes")
+        }
+        Property::Unlinking => {
+            std::fs::remove_file(path).unwrap();
+            let is_unlinked = file.metadata().is_ok_and(|status| status.nlink() == 0);
+            (is_unlinked, "unlinking of open files")
+        }
+    };
+    (!is_present).then(|| format!("the file system of TMPDIR lacks {name}"))
+}
+
+fn has_birth_time(file: &File) -> bool {
     let created = file.metadata().unwrap().created();
     created.is_ok_and(|time| time > std::time::UNIX_EPOCH)
 }
 
-fn has_long_names(dir: &Path) -> bool {
-    File::create(dir.join("x".repeat(255))).is_ok()
+fn reports_holes(file: &File) -> bool {
+    const HOLE_BYTES: u64 = 8 << 20;
+    file.write_all_at(b"data", HOLE_BYTES).unwrap();
+    seek(file, SeekFrom::Data(0)).is_ok_and(|offset| offset > 0)
 }

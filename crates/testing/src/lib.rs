@@ -33,6 +33,7 @@ pub mod readme;
 pub mod redis;
 pub mod released;
 pub mod rng;
+mod script;
 pub mod seaweed;
 pub mod server;
 mod signals;

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::{redis, skip};
+use crate::skip;
 
 /// The reason for skipping a test that creates namespaces.
 pub const NO_NAMESPACES: &str = "this user may not create namespaces";
@@ -15,21 +15,6 @@ pub const NOT_ROOT: &str = "this user is not root";
 
 /// Directories of daemons, which an ordinary user may not have in `PATH`.
 const DAEMON_DIRS: [&str; 3] = ["/usr/local/sbin", "/usr/sbin", "/sbin"];
-/// The programs that transcripts and the manual's examples may call, beyond a shell and the basic utilities.
-const IN_SCRIPTS: [&str; 12] = [
-    "curl",
-    "etcd",
-    "etcdctl",
-    "jq",
-    "memcached",
-    "openssl",
-    "promtool",
-    "python3",
-    "redis-cli",
-    "redis-server",
-    "valkey-server",
-    "zstdcat",
-];
 
 /// The path of a program, if it is in a directory of `PATH` or of daemons. This function never skips a test.
 #[must_use]
@@ -50,17 +35,6 @@ pub fn program(name: &str) -> PathBuf {
 #[must_use]
 pub fn command(name: &str) -> Command {
     Command::new(program(name))
-}
-
-/// Asks for the programs that a shell script names. Without them, a loop that waits for a server would never end.
-pub fn programs_of(script: &str) {
-    let words = script.split(|c: char| c.is_whitespace() || "();|&`'\"".contains(c));
-    for name in words.filter(|word| IN_SCRIPTS.contains(word)) {
-        program(name);
-        if name == "redis-server" {
-            redis::require();
-        }
-    }
 }
 
 /// Asks for a file or directory that this package installs.

@@ -147,7 +147,7 @@ pub fn run_in_one_shell(examples: &[Example], program: &str, dir: &Path) -> anyh
         script += &example.commands;
         script += &format!("\n[ $? -eq 0 ]\necho '{END_OF_EXAMPLE}'\n");
     }
-    crate::needs::programs_of(&script);
+    crate::script::require_programs(&script);
     let output = child::command("sh", &["-e", "-c", &script])
         .env("PATH", path)
         .current_dir(dir)

@@ -24,7 +24,7 @@ use std::process::{self, Stdio};
 use anyhow::bail;
 use tempfile::TempDir;
 
-use crate::{child, free_ports, needs, wait};
+use crate::{child, free_ports, needs, script, wait};
 
 /// How many ports the commands of a transcript may use.
 const PORTS: u16 = 20;
@@ -172,10 +172,10 @@ impl Session {
     pub fn follow(self, transcript: &Path) -> anyhow::Result<()> {
         let text = fs::read_to_string(transcript)
             .unwrap_or_else(|error| panic!("{}: {error}", transcript.display()));
-        needs::programs_of(FUNCTIONS);
+        script::require_programs(FUNCTIONS);
         let steps = steps(&text);
         for step in &steps {
-            needs::programs_of(&step.command);
+            script::require_programs(&step.command);
         }
 
         for step in steps {

@@ -83,6 +83,7 @@ mod tests {
 
     #[test]
     fn the_archive_has_every_page_of_the_manual() {
+        testing::needs::program("git");
         let bytes = archive(None, 0).unwrap();
         let dir = tempfile::tempdir().unwrap();
         tar::Archive::new(&bytes[..]).unpack(&dir).unwrap();

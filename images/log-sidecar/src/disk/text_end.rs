@@ -147,6 +147,9 @@ mod tests {
 
     #[test]
     fn lines_written_over_zeros_are_found_without_a_new_modification_time() {
+        if testing::file_system::lacks(testing::file_system::Property::Holes) {
+            return;
+        }
         let file = tempfile::tempfile().unwrap();
         file.set_len(1 << 40).unwrap();
         let mut end = TextEnd::default();

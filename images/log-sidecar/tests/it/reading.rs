@@ -6,6 +6,8 @@ use std::process::Output;
 use jiff::tz::{Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
 
+use testing::file_system::{self, Property};
+
 use crate::harness::Rig;
 
 /// Saves these files.
@@ -233,9 +235,7 @@ fn objects_are_listed_with_their_files() {
 
 #[test]
 fn long_names_are_restored_with_their_extension() {
-    if testing::file_system::lacks(testing::file_system::Property::LongNames) {
-        return;
-    }
+    file_system::require(Property::LongNames);
     let long = format!("{}.log", "a".repeat(200));
     let longest = format!("{}.log", "b".repeat(251));
     let rig = saved(&[(&long, "long\n"), (&longest, "longest\n")]);

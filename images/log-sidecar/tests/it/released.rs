@@ -1,7 +1,15 @@
 //! Logs, journals and stores that released versions have left behind.
 
+use testing::file_system::{self, Property};
+
+/// Each sample is a copy of a volume, which log-sidecar recognises by the birth times of its files.
+fn program() -> &'static str {
+    file_system::require(Property::BirthTimes);
+    env!("CARGO_BIN_EXE_log-sidecar")
+}
+
 testing::released!(
-    env!("CARGO_BIN_EXE_log-sidecar");
+    program();
     upload_without_its_result_in_2c55cfe: "2c55cfe/answer-lost",
     truncated_log_in_2c55cfe: "2c55cfe/copytruncate-clean",
     renamed_logs_in_2c55cfe: "2c55cfe/generations-killed",

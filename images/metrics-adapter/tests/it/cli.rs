@@ -519,11 +519,8 @@ fn two_adapters_in_one_pod_do_not_conflict_on_the_management_ports() {
     first.logged("the management interface is listening");
     let second = start();
     second.logged("the port is in use by another process; listening on a free one instead");
-    let probe = second.logged("the management interface is listening")["probe"]
-        .as_str()
-        .unwrap()
-        .parse()
-        .unwrap();
+    // The logged address is `[::]`, which a machine without IPv6 on loopback cannot connect to.
+    let probe = ([127, 0, 0, 1], second.address("probe").port()).into();
     wait::until("the second is ready", || {
         testing::http::get(probe, "/readyz").is_ok_and(|response| response.status == 200)
     });

@@ -17,6 +17,8 @@ fn round(jdk: &Jdk, port: u16) -> serde_json::Value {
 fn the_test_application_serves_its_beans() {
     for jdk in Jdk::all() {
         let mut jvm = Launch::new(&jdk)
+            // The host's name may have another address than loopback, as in a container.
+            .flags(&["-Djava.rmi.server.hostname=127.0.0.1"])
             .args(&["--port", "0", "--beans", "20"])
             .start();
         let served = round(&jdk, jvm.port());

@@ -29,10 +29,7 @@ HTTPServer(('127.0.0.1', int(sys.argv[1])), Merge).serve_forever()
 #[test]
 fn a_merge_container_gets_all_responses_in_one_json_document() {
     let (leaf, port) = (leaf(), free_port());
-    let _merge = Child::start(child::command(
-        "/usr/bin/env",
-        &["python3", "-c", MERGE, &port.to_string()],
-    ));
+    let _merge = Child::start(child::command("python3", &["-c", MERGE, &port.to_string()]));
     listening(port);
     let route = format!(
         "path: /, shards: 2, leaf: {{url: 'http://{}/?part={{shard}}&of=2'}}, merge: {{url: 'http://127.0.0.1:{port}/'}}, timeout: 20s",

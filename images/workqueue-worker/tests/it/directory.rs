@@ -9,6 +9,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
 
+use testing::file_system::{self, Property};
 use testing::{Child, Signal, wait};
 
 use crate::harness::{Dir, summary};
@@ -631,9 +632,7 @@ fn an_output_that_was_not_written_is_named() {
 
 #[test]
 fn names_may_be_as_long_as_file_systems_allow() {
-    if testing::file_system::lacks(testing::file_system::Property::LongNames) {
-        return;
-    }
+    file_system::require(Property::LongNames);
     let dir = Dir::new();
     let chinese = "\u{5b8c}".repeat(85);
     let deep = [chinese.as_str(); 5].join("/");

@@ -145,6 +145,7 @@ stages:
 
 #[test]
 fn a_persistent_command_gets_one_item_after_the_other() {
+    testing::needs::program("python3");
     let served = Served::new(STAYS);
     let _queue = served.start("run", "state", &["-j", "1"]);
     for at in 0..100 {
@@ -311,6 +312,7 @@ stages:
 
 #[test]
 fn file_names_never_become_code_in_the_commands_of_stages() {
+    testing::needs::program("python3");
     let served = Served::new(PROGRAMS);
     let _queue = served.start("run", "state", &[]);
     let names = [

@@ -11,6 +11,9 @@ const TEXT: &str = "started\n";
 
 #[test]
 fn logs_with_similar_names_and_the_same_lines_are_all_saved() {
+    if Volume::is_unsupported() {
+        return;
+    }
     for name in ["app-error.log", "app-2.log", "app.log.stderr", "myapp.log"] {
         for is_first_deleted in [false, true] {
             let mut volume = Volume::new("*.log*", "");
@@ -30,6 +33,9 @@ fn logs_with_similar_names_and_the_same_lines_are_all_saved() {
 
 #[test]
 fn rotated_logs_with_the_lines_of_the_current_one_are_saved() {
+    if Volume::is_unsupported() {
+        return;
+    }
     let mut renamed = Volume::new("*.log*", "");
     renamed.append("app.log", TEXT);
     renamed.rename("app.log", "app.log.1");
@@ -49,6 +55,9 @@ fn rotated_logs_with_the_lines_of_the_current_one_are_saved() {
 
 #[test]
 fn a_copy_whose_original_is_emptied_is_left_out() {
+    if Volume::is_unsupported() {
+        return;
+    }
     for name in ["app.log.1", "app-2026-01-31.log", "app.log.old"] {
         let mut volume = Volume::new("*.log*", "");
         volume.append("app.log", TEXT);
@@ -63,6 +72,9 @@ fn a_copy_whose_original_is_emptied_is_left_out() {
 
 #[test]
 fn a_copy_that_overwrites_the_previous_copy_is_left_out() {
+    if Volume::is_unsupported() {
+        return;
+    }
     for pattern in ["*.log*", "*.log"] {
         for copy in ["app.log.1", "app.log.old"] {
             for is_stopped in [false, true] {
@@ -90,6 +102,9 @@ fn a_copy_that_overwrites_the_previous_copy_is_left_out() {
 
 #[test]
 fn a_copy_from_before_the_first_start_may_be_overwritten() {
+    if Volume::is_unsupported() {
+        return;
+    }
     let mut volume = Volume::new("*.log*", "");
     volume.append("app.log.old", "first\n");
     volume.append("app.log", "second\n");
@@ -102,6 +117,9 @@ fn a_copy_from_before_the_first_start_may_be_overwritten() {
 
 #[test]
 fn a_copy_with_the_lines_of_the_previous_copy_is_saved_once() {
+    if Volume::is_unsupported() {
+        return;
+    }
     for is_original_seen in [false, true] {
         let mut volume = Volume::new("*.log*", "");
         for _ in 0..3 {
@@ -119,6 +137,9 @@ fn a_copy_with_the_lines_of_the_previous_copy_is_saved_once() {
 
 #[test]
 fn new_lines_in_a_rotated_file_that_was_emptied_are_saved() {
+    if Volume::is_unsupported() {
+        return;
+    }
     for pattern in ["*.log*", "*.log"] {
         let mut volume = Volume::new(pattern, "");
         volume.append("app.log", "first\n");
@@ -135,6 +156,9 @@ fn new_lines_in_a_rotated_file_that_was_emptied_are_saved() {
 
 #[test]
 fn a_log_that_is_created_again_between_two_starts_is_saved_again() {
+    if Volume::is_unsupported() {
+        return;
+    }
     for name in ["backup.log", "backup-2.log", "backup.log.2"] {
         let mut volume = Volume::new("*.log*", "");
         volume.append("backup.log", TEXT);
@@ -149,6 +173,9 @@ fn a_log_that_is_created_again_between_two_starts_is_saved_again() {
 
 #[test]
 fn a_numbered_file_beside_its_unchanged_original_is_a_copy_only_if_it_is_long() {
+    if Volume::is_unsupported() {
+        return;
+    }
     for (line_count, saved_count) in [(1, 2), (200, 200)] {
         let mut volume = Volume::new("*.log*", "");
         volume.append("app.log", &TEXT.repeat(line_count));
@@ -161,6 +188,9 @@ fn a_numbered_file_beside_its_unchanged_original_is_a_copy_only_if_it_is_long() 
 
 #[test]
 fn the_log_of_another_program_is_saved_although_an_equal_log_is_emptied() {
+    if Volume::is_unsupported() {
+        return;
+    }
     let mut volume = Volume::new("*.log*", "");
     volume.append("app.log", TEXT);
     volume.run(3);
@@ -173,6 +203,9 @@ fn the_log_of_another_program_is_saved_although_an_equal_log_is_emptied() {
 
 #[test]
 fn an_archive_with_an_unrelated_name_is_a_copy_only_if_it_is_long() {
+    if Volume::is_unsupported() {
+        return;
+    }
     let cases = [
         ("web.log.zst", 1, 2),
         ("db2.log.zst", 1, 2),
@@ -198,6 +231,9 @@ fn an_archive_with_an_unrelated_name_is_a_copy_only_if_it_is_long() {
 
 #[test]
 fn a_file_that_repeats_a_known_log_is_counted() {
+    if Volume::is_unsupported() {
+        return;
+    }
     let mut volume = Volume::new("*.log*", "");
     volume.append("app.log", TEXT);
     volume.append("other.log", "other lines\n");
@@ -220,6 +256,9 @@ fn a_file_that_repeats_a_known_log_is_counted() {
 
 #[test]
 fn a_new_device_number_repeats_nothing() {
+    if Volume::is_unsupported() {
+        return;
+    }
     let mut volume = Volume::new("*.log*", "");
     volume.append("app.log", TEXT);
     volume.run(3);
@@ -232,6 +271,9 @@ fn a_new_device_number_repeats_nothing() {
 
 #[test]
 fn a_hole_after_copytruncate_is_not_saved() {
+    if Volume::is_unsupported() {
+        return;
+    }
     let mut volume = Volume::new("*.log*", "");
     let mut application = fs::File::create(volume.path("app.log")).unwrap();
     let lines = [0, 1, 2].map(|round| format!("a line that was written in round {round}"));
@@ -249,6 +291,9 @@ fn a_hole_after_copytruncate_is_not_saved() {
 
 #[test]
 fn a_file_that_comes_and_goes_between_two_searches_is_counted() {
+    if Volume::is_unsupported() {
+        return;
+    }
     let mut volume = Volume::new("*.log*", "");
     volume.run(1);
     volume.append("app.log", "kept\n");

@@ -14,6 +14,9 @@ fn lines(numbers: Range<u32>) -> String {
 
 #[test]
 fn lines_of_a_forgotten_log_are_counted_in_any_stream_and_position() {
+    if Volume::is_unsupported() {
+        return;
+    }
     for (name, text, count) in [
         ("other.log", lines(0..200), 1),
         ("web.log", lines(0..200), 1),
@@ -39,6 +42,9 @@ fn lines_of_a_forgotten_log_are_counted_in_any_stream_and_position() {
 
 #[test]
 fn closing_a_rotated_log_is_counted_only_if_its_writer_has_stayed() {
+    if Volume::is_unsupported() {
+        return;
+    }
     for has_stayed in [false, true] {
         let mut volume = Volume::new("*.log*", "");
         let writer = volume.open("app.log", "old\n");
@@ -58,6 +64,9 @@ fn closing_a_rotated_log_is_counted_only_if_its_writer_has_stayed() {
 
 #[test]
 fn a_file_that_is_moved_away_unopened_is_missed_only_if_it_had_lines() {
+    if Volume::is_unsupported() {
+        return;
+    }
     for (texts, count) in [(&[""][..], 0), (&["lost\n"], 1), (&["lost\n", ""], 1)] {
         let mut volume = Volume::new("*.log", "");
         volume.run(1);

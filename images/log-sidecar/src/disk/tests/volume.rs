@@ -15,6 +15,7 @@ use tailing::save::Saver;
 use tailing::seal::Layout;
 use tailing::tail::{Incident, Lag, Now, Tail};
 use tempfile::TempDir;
+use testing::file_system::{self, Property};
 use timestamps::MonotonicMs;
 
 use super::objects::Objects;
@@ -43,6 +44,11 @@ struct Process {
 }
 
 impl Volume {
+    /// Whether the file system cannot show which files are new or deleted. The running test is then skipped.
+    pub(super) fn is_unsupported() -> bool {
+        file_system::lacks(Property::BirthTimes) || file_system::lacks(Property::Unlinking)
+    }
+
     /// Creates an empty directory. `settings` are further lines of the configuration.
     pub(super) fn new(pattern: &str, settings: &str) -> Self {
         Self::with_config(pattern, &format!("cut: {{age: 1s}}\n{settings}"))
