@@ -9,7 +9,7 @@ use anyhow::Result;
 use self::changes::Changes;
 use crate::process::{Selection, cargo, chosen_images, run as run_command};
 use crate::steps::Steps;
-use crate::test::while_installing;
+use crate::test::run_cargo_test;
 
 /// The commands of xtask that check everything that `cargo test` does not.
 const COMPLETE: [&str; 4] = ["test --remaining", "lint", "e2e", "kubernetes --short"];
@@ -51,9 +51,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     let start = Instant::now();
     let mut steps = Steps::default();
     if changes.touches_all {
-        steps.run("cargo test", || {
-            while_installing(|| run_command(&mut cargo(&["test", "--no-fail-fast"])))
-        });
+        steps.run("cargo test", run_cargo_test);
     }
     for command in &commands {
         std::thread::scope(|scope| {

@@ -8,9 +8,9 @@ use testing::python::checked;
 use testing::{seaweed, skip};
 
 use crate::nextest::Nextest;
-use crate::process::{Selection, cargo, chosen_images, run as run_command};
+use crate::process::{Selection, cargo, chosen_images, run as run_command, run_quietly};
 use crate::setup;
-use crate::steps::Steps;
+use crate::steps::{Steps, concurrently};
 
 /// Arguments of cargo for all tests without containers. A macro cannot be linked statically, and has no tests.
 const ALL_TARGETS: [&str; 8] = [
@@ -91,7 +91,10 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     let mut nextest = Nextest::new("default", args.targets());
     let mut steps = Steps::default();
     let filters = steps.run("build", || {
-        while_installing(|| nextest.build())?;
+        std::thread::scope(|scope| {
+            scope.spawn(setup::for_running_tests);
+            nextest.build()
+        })?;
         args.filters()
     });
     let Some(filters) = filters else {
@@ -123,11 +126,15 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     Ok(is_success)
 }
 
-/// Runs a build while the programs that the tests need are downloaded and installed.
-pub(crate) fn while_installing(build: impl FnOnce() -> Result<()>) -> Result<()> {
-    std::thread::scope(|scope| {
-        scope.spawn(setup::for_running_tests);
-        build()
+/// Runs the README's `cargo test`. Meanwhile, it installs and builds what the remaining tests need, because
+/// `cargo test` runs one binary at a time and leaves CPUs idle.
+pub(crate) fn run_cargo_test() -> Result<()> {
+    let prepare_remaining = || {
+        setup::for_tests()?;
+        run_quietly(cargo(&["test", "--no-run"]).args(ALL_TARGETS))
+    };
+    concurrently(prepare_remaining, || {
+        run_command(&mut cargo(&["test", "--no-fail-fast"]))
     })
 }
 
