@@ -3,6 +3,7 @@
 //! This is not a general HTTP client: the caller chooses the address, and an error shows whether a request was sent at
 //! all.
 
+mod exhaustion;
 mod session;
 
 use std::collections::VecDeque;
@@ -48,9 +49,6 @@ const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 /// The HTTP/2 flow control window for all responses on a connection. It is large, so that responses that wait for
 /// memory do not stop the others.
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
-/// OS errors that mean that this process cannot open more connections: it has no file descriptor (EMFILE), the machine
-/// has none (ENFILE), or no port is free (EADDRNOTAVAIL).
-const RESOURCES_EXHAUSTED: [i32; 3] = [24, 23, 99];
 
 static KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 
@@ -354,8 +352,7 @@ impl Peer {
                 let message = format!("connecting to {address} took longer than {millis} ms");
                 return (Outcome::NotSent, message);
             }
-            let code = error.raw_os_error();
-            if code.is_some_and(|code| RESOURCES_EXHAUSTED.contains(&code)) {
+            if exhaustion::is_cause_of(&error, address) {
                 let message = format!(
                     "scatter-gather cannot open more connections ({error}); raise its limit with \
                      `ulimit -n`, or `--ulimit nofile=65536` with docker run"

@@ -96,7 +96,8 @@ fn leaves_and_clients_speak_tls_and_leaves_http2() {
             "protocol: h2c",
         ),
         route("/tls", format!("https://localhost:{secure}/"), &ca),
-        route("/stranger", format!("https://localhost:{secure}/"), ""),
+        // `localhost` may have a second address, whose error would hide that of the certificate.
+        route("/stranger", format!("https://127.0.0.1:{secure}/"), ""),
     ];
     let root = Root::start(&routes.each_ref().map(String::as_str));
     assert_eq!(
