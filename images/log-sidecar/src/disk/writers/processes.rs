@@ -135,7 +135,9 @@ mod tests {
 
     use super::*;
 
+    // Until its `exec`, a child process holds the locks and open files of all other tests in this process.
     #[test]
+    #[ignore = "needs a process of its own; `cargo xtask test` runs it"]
     fn a_writer_that_has_exited_is_not_reported_from_the_cached_list() {
         let file = tempfile::tempfile().unwrap();
         let raw = statx(&file, "", AtFlags::EMPTY_PATH, StatxFlags::INO).unwrap();

@@ -50,7 +50,7 @@ pub(crate) struct Jvm {
 
 impl Jdk {
     /// The JDK to test with: `JAVA_HOME`, or the one on the path, or version 17 of those installed,
-    /// or another. Without any, the test is skipped by its name, or fails if nothing may be skipped.
+    /// or another. Without any, the test is skipped, or fails if nothing may be skipped.
     pub(crate) fn any() -> Option<Self> {
         Self::all().into_iter().next()
     }
