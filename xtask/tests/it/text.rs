@@ -23,7 +23,7 @@ fn an_ignored_test_says_what_it_needs() {
         for line in read(path).lines().map(str::trim) {
             assert!(
                 !line.starts_with("#[ignore") || line.starts_with("#[ignore = \"needs "),
-                "{path}: only a unit test that needs another program may be ignored"
+                "{path}: only a unit test that needs a program or its own process may be ignored"
             );
         }
     }

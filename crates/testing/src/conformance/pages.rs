@@ -108,6 +108,11 @@ pub fn version_names_the_commit(subject: &Subject) {
         .and_then(|line| line.strip_prefix("commit "))
         .expect(&text);
 
+    // Git may have been installed after the build.
+    if commit == "unknown" {
+        return crate::skip::because("the binaries were built without Git");
+    }
+
     let git = |arguments: &[&str]| python::checked(Command::new("git").args(arguments));
     if git(&["ls-files", "--error-unmatch", "Cargo.toml"]).is_ok() {
         git(&["cat-file", "-e", commit]).unwrap();

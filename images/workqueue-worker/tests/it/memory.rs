@@ -23,39 +23,9 @@ stages:
 const INTERRUPTED: &str = "found an item whose command was cut off when this worker was killed; \
                            the queue tries again";
 
-/// Ids of a process and of everything that it has started.
-fn family(first: &str) -> Vec<String> {
-    let mut parents = Vec::new();
-    for entry in fs::read_dir("/proc").unwrap().flatten() {
-        let stat = fs::read_to_string(entry.path().join("stat")).unwrap_or_default();
-        if let Some((_, after_name)) = stat.rsplit_once(')') {
-            let parent = after_name.split_whitespace().nth(1).unwrap().to_owned();
-            parents.push((entry.file_name().into_string().unwrap(), parent));
-        }
-    }
-
-    let mut family = vec![first.to_owned()];
-    let mut at = 0;
-    while at < family.len() {
-        let children: Vec<String> = parents
-            .iter()
-            .filter(|(_, parent)| *parent == family[at])
-            .map(|(child, _)| child.clone())
-            .collect();
-        family.extend(children);
-        at += 1;
-    }
-    family
-}
-
 /// Kills a worker and all its commands at once, as the kernel does it with a container.
 fn kill_container(worker: &mut Child) {
-    let family = family(&worker.pid().to_string());
-    // Some may have ended since they were listed, and `kill` fails then.
-    let _ = testing::needs::command("kill")
-        .arg("-KILL")
-        .args(&family)
-        .output();
+    testing::process_tree::kill_all(worker.pid());
     worker.end();
 }
 
