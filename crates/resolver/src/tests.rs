@@ -7,13 +7,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::*;
 
 const WAIT: Duration = Duration::from_millis(500);
 
+/// The names of a process affect each other, so the tests take turns.
+static TURNS: Mutex<()> = Mutex::new(());
+
 thread_local! {
+    /// Held until the test's thread exits, because tasks keep their names until the runtime is dropped.
+    static TURN: MutexGuard<'static, ()> = TURNS.lock();
     /// The lookup of any other name hangs, as that of a stopped container does.
     static RECORDS: RefCell<HashMap<String, SocketAddr>> = RefCell::default();
     static QUERIES: Cell<u32> = const { Cell::new(0) };
@@ -34,6 +40,7 @@ async fn scripted_lookup(name: String) -> io::Result<Vec<SocketAddr>> {
 }
 
 async fn resolved(text: &str) -> Arc<Name> {
+    TURN.with(|_| ());
     let name = Name::with_lookup(text, |name| Box::pin(scripted_lookup(name)));
     name.resolve(WAIT).await.unwrap();
     name
