@@ -66,7 +66,7 @@ impl Container {
         let seconds = LIFETIME.as_secs().to_string();
         let mut arguments = vec!["run", "--detach", "--rm"];
         arguments.extend(options.iter().map(String::as_str));
-        // As in many development containers, PID 1 reaps no orphans.
+        // `sleep` as PID 1 reaps no orphans, which is common in development containers.
         arguments.extend([IMAGE, "sleep", &seconds]);
         let container = Self {
             id: docker(&arguments)?,
