@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
@@ -420,8 +421,9 @@ fn tcpkeepalive_applies_at_the_start_and_after_reloads_and_drains() {
         assert_eq!(is_kept_alive(port), expected, "after a reload");
     }
     assert_eq!(proxy.post("/mgmt/v1/lifecycle/drain").status, 202);
+    // A reset only shows that one worker has closed its listener. The others may still accept clients.
     wait_until("the proxy refuses connections", || {
-        Client::try_connect(port).is_err()
+        Client::try_connect(port).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
     });
     assert_eq!(proxy.post("/mgmt/v1/lifecycle/undrain").status, 202);
     wait_until("it accepts again", || Client::try_connect(port).is_ok());
