@@ -31,6 +31,7 @@ import threading
 import time
 import uuid
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
 
 PORT = 8000
 STORE = ("store", 8000)
@@ -60,15 +61,22 @@ RETRY_S = 0.1
 # Longest pause. It ends even if no request ends it.
 PAUSE_S_MAX = 300
 
+Address = tuple[str, int]
+# A decoded response body. Its fields depend on the endpoint and the status.
+JsonObject = dict[str, Any]
 
-def boottime_s():
+
+def boottime_s() -> float:
     """The clock that leases are measured with. It also runs while the machine sleeps."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-def call(address, method, path, body=None, timeout_s=REQUEST_TIMEOUT_S):
+def call(
+    address: Address, method: str, path: str, body: object = None, timeout_s: float = REQUEST_TIMEOUT_S
+) -> tuple[int, JsonObject]:
     """Sends one request with JSON. Returns the status and the decoded response."""
-    connection = http.client.HTTPConnection(*address, timeout=timeout_s)
+    host, port = address
+    connection = http.client.HTTPConnection(host, port, timeout=timeout_s)
     try:
         text = None if body is None else json.dumps(body)
         connection.request(method, path, text, {"Content-Type": "application/json"})
@@ -81,21 +89,21 @@ def call(address, method, path, body=None, timeout_s=REQUEST_TIMEOUT_S):
 class Lease:
     """A lease from leader-elector. This instance leads until the lease ends."""
 
-    def __init__(self, grant):
-        self.holder = grant["holder"]
-        self.session = grant["session"]
-        self.token = grant["token"]
+    def __init__(self, grant: JsonObject) -> None:
+        self.holder: str = grant["holder"]
+        self.session: str = grant["session"]
+        self.token: int = grant["token"]
         self.over = False
         self.extend(grant)
 
-    def extend(self, grant):
+    def extend(self, grant: JsonObject) -> None:
         """Takes over the new end of the lease after a renewal."""
         # The deadline is a time on this machine's clock, so it does not matter how long the response
         # was on its way.
-        self.deadline_s = grant["deadline_boottime_ns"] / 1e9
-        self.renew_s = boottime_s() + grant["renew_after_ms"] / 1000
+        self.deadline_s: float = grant["deadline_boottime_ns"] / 1e9
+        self.renew_s: float = boottime_s() + grant["renew_after_ms"] / 1000
 
-    def left_s(self):
+    def left_s(self) -> float:
         """Seconds until the lease ends."""
         return 0 if self.over else max(0, self.deadline_s - boottime_s())
 
@@ -103,15 +111,15 @@ class Lease:
 class Application:
     """Works while it leads, and counts what it did."""
 
-    def __init__(self):
-        self.lease = None
+    def __init__(self) -> None:
+        self.lease: Lease | None = None
         self.go = threading.Event()
         self.go.set()
         self.paused = False
         self.items = 0
         self.counts = {"accepted": 0, "refused": 0, "errors": 0}
 
-    def status(self):
+    def status(self) -> dict[str, object]:
         lease = self.lease
         left_s = lease.left_s() if lease else 0
         return {
@@ -123,7 +131,7 @@ class Application:
             **self.counts,
         }
 
-    def run(self):
+    def run(self) -> None:
         lead = {"renew": self.lead_by_renewing, "connection": self.lead_by_connection}
         while True:
             try:
@@ -132,12 +140,13 @@ class Application:
                 # leader-elector may still be starting.
                 time.sleep(RETRY_S)
 
-    def lead_by_renewing(self):
+    def lead_by_renewing(self) -> None:
         """Waits for a lease, then works and renews the lease until it is lost."""
         # When a response is lost, the request is sent again with the same id. If the lease was
         # already granted to the first request, the response is that lease.
         request = {"wait_ms": WAIT_MS, "request_id": str(uuid.uuid4())}
-        status, grant = None, {}
+        status: int | None = None
+        grant: JsonObject = {}
         while status != 200:
             try:
                 timeout_s = WAIT_MS / 1000 + REQUEST_TIMEOUT_S
@@ -154,9 +163,9 @@ class Application:
                 self.work(self.lease)
                 time.sleep(PACE_S)
         finally:
-            self.resign()
+            self.resign(self.lease)
 
-    def keep(self, lease):
+    def keep(self, lease: Lease) -> bool:
         """Renews the lease when it is time. Returns False when the lease is lost."""
         if boottime_s() < lease.renew_s:
             return True
@@ -170,7 +179,7 @@ class Application:
             lease.extend(grant)
         return status != 409
 
-    def lead_by_connection(self):
+    def lead_by_connection(self) -> None:
         """Waits for a lease, then works for as long as the connection is open."""
         connection = http.client.HTTPConnection(*SIDECAR)
         try:
@@ -190,7 +199,7 @@ class Application:
             self.lease = None
             connection.close()
 
-    def read_events(self, response):
+    def read_events(self, response: http.client.HTTPResponse) -> None:
         """Takes over each new state of the lease until the lease or the connection ends."""
         event = None
         while event not in ("lost", "failed"):
@@ -203,11 +212,12 @@ class Application:
             elif name == "data" and event == "elected":
                 self.lease = Lease(json.loads(value))
             elif name == "data" and event == "renewed":
+                assert self.lease, "received a renewal without a lease"
                 self.lease.extend(json.loads(value))
         if self.lease:
             self.lease.over = True
 
-    def work(self, lease):
+    def work(self, lease: Lease) -> None:
         """Adds one item to the set, unless the lease ends too soon for that."""
         if lease.left_s() < OPERATION_S:
             return
@@ -234,9 +244,9 @@ class Application:
         except (OSError, http.client.HTTPException, ValueError, KeyError):
             self.counts["errors"] += 1
 
-    def resign(self):
+    def resign(self, lease: Lease) -> None:
         """Gives the lease back, so that the next instance need not wait until it ends."""
-        lease, self.lease = self.lease, None
+        self.lease = None
         try:
             body = {"session": lease.session, "token": lease.token}
             call(SIDECAR, "POST", f"{ELECTION}/resign", body)
@@ -253,7 +263,7 @@ class Handler(BaseHTTPRequestHandler):
 
     timeout = REQUEST_TIMEOUT_S
 
-    def respond(self, status, body):
+    def respond(self, status: int, body: object) -> None:
         self.send(status, json.dumps(body) + "\n", "application/json")
 
     def send(self, status: int, text: str, content_type: str) -> None:
@@ -264,13 +274,13 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def pass_on(self, address, path):
+    def pass_on(self, address: Address, path: str) -> None:
         try:
             self.respond(*call(address, "GET", path, timeout_s=1))
         except (OSError, http.client.HTTPException, ValueError) as error:
             self.respond(502, {"error": str(error)})
 
-    def do_GET(self):
+    def do_GET(self) -> None:
         host = self.headers.get("Host", f"localhost:{PORT}")
         if self.path == "/":
             self.respond(200, {**APPLICATION.status(), "help": f"curl http://{host}/help"})
@@ -285,7 +295,7 @@ class Handler(BaseHTTPRequestHandler):
         else:
             self.respond(404, {"error": "not_found"})
 
-    def do_POST(self):
+    def do_POST(self) -> None:
         if self.path == "/kill":
             self.respond(200, {"killed": os.getpid()})
             os._exit(137)
@@ -298,11 +308,11 @@ class Handler(BaseHTTPRequestHandler):
         else:
             self.respond(404, {"error": "not_found"})
 
-    def log_message(self, *_):
+    def log_message(self, format: str, *args: object) -> None:
         """Logs nothing, because the health check alone would fill the log."""
 
 
-def main():
+def main() -> None:
     # The first process of a container ignores SIGTERM unless it has a handler for it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     server = ThreadingHTTPServer(("0.0.0.0", PORT), Handler)

@@ -44,19 +44,19 @@ curl -X POST 'http://{host}/fencing?on=true'
 class Store:
     """The set, and counts of what was done to it."""
 
-    def __init__(self):
+    def __init__(self) -> None:
         self.lock = threading.Lock()
         self.fencing = True
-        self.items = []
-        self.acknowledged = set()
+        self.items: list[str] = []
+        self.acknowledged: set[str] = set()
         self.counts = {"accepted": 0, "refused": 0, "backwards": 0, "shared_tokens": 0}
         self.lost = 0
         self.token_highest = 0
         self.token_last = 0
         # Names of writers by token, in the order in which the tokens were first used.
-        self.writers = {}
+        self.writers: dict[int, str] = {}
 
-    def read(self, token):
+    def read(self, token: int) -> list[str] | None:
         """Returns the set to a leader that will change it, or None if its token is too low."""
         with self.lock:
             if self.fencing and token < self.token_highest:
@@ -64,7 +64,7 @@ class Store:
             self.token_highest = max(self.token_highest, token)
             return list(self.items)
 
-    def write(self, items, added, token, writer):
+    def write(self, items: list[str], added: str, token: int, writer: str) -> bool:
         """Replaces the set. Returns False, and changes nothing, if the token is too low."""
         with self.lock:
             if self.fencing and token < self.token_highest:
@@ -85,7 +85,7 @@ class Store:
                 self.items, self.acknowledged = [], set()
             return True
 
-    def missing(self):
+    def missing(self) -> int:
         """How many items were accepted and are not in the set."""
         return len(self.acknowledged.difference(self.items))
 
@@ -93,7 +93,7 @@ class Store:
         with self.lock:
             return "".join(f"{writer}\n" for writer in self.writers.values())
 
-    def report(self):
+    def report(self) -> dict[str, object]:
         with self.lock:
             lost = self.lost + self.missing()
             return {
@@ -115,7 +115,7 @@ class Handler(BaseHTTPRequestHandler):
 
     timeout = TIMEOUT_S
 
-    def respond(self, status, body):
+    def respond(self, status: int, body: object) -> None:
         self.send(status, json.dumps(body) + "\n", "application/json")
 
     def send(self, status: int, text: str, content_type: str) -> None:
@@ -126,7 +126,7 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def do_GET(self):
+    def do_GET(self) -> None:
         url = urllib.parse.urlsplit(self.path)
         if url.path == "/set":
             token = urllib.parse.parse_qs(url.query).get("token", [""])[0]
@@ -149,7 +149,7 @@ class Handler(BaseHTTPRequestHandler):
         else:
             self.respond(404, {"error": "not_found"})
 
-    def do_PUT(self):
+    def do_PUT(self) -> None:
         size = self.headers.get("Content-Length", "")
         if self.path != "/set":
             self.respond(404, {"error": "not_found"})
@@ -171,7 +171,7 @@ class Handler(BaseHTTPRequestHandler):
         else:
             self.respond(409, {"error": "stale", "highest": STORE.token_highest})
 
-    def do_POST(self):
+    def do_POST(self) -> None:
         url = urllib.parse.urlsplit(self.path)
         on = urllib.parse.parse_qs(url.query).get("on", [""])[0]
         if url.path != "/fencing" or on not in ("true", "false"):
@@ -180,11 +180,11 @@ class Handler(BaseHTTPRequestHandler):
         STORE.fencing = on == "true"
         self.respond(200, {"fencing": STORE.fencing})
 
-    def log_message(self, *_):
+    def log_message(self, format: str, *args: object) -> None:
         """Logs nothing, because the health check alone would fill the log."""
 
 
-def main():
+def main() -> None:
     # The first process of a container ignores SIGTERM unless it has a handler for it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     ThreadingHTTPServer(("0.0.0.0", PORT), Handler).serve_forever()

@@ -44,12 +44,12 @@ curl -X POST 'http://{host}/flood?count=1000000'
 class Mailer:
     """Pretends to send mails, and sends a statsd line about each of them."""
 
-    def __init__(self):
+    def __init__(self) -> None:
         self.lock = threading.Lock()
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.counts = {"sent": 0, "lines": 0, "datagrams": 0, "burst": 0, "flood": 0}
 
-    def say(self, lines):
+    def say(self, lines: list[str]) -> None:
         """Sends one UDP packet. statsd has no acknowledgements, so a lost packet goes unnoticed."""
         try:
             self.socket.sendto("\n".join(lines).encode(), STATSD)
@@ -58,42 +58,42 @@ class Mailer:
         self.counts["lines"] += len(lines)
         self.counts["datagrams"] += 1
 
-    def mail(self):
+    def mail(self) -> None:
         region, template = random.choice(REGIONS), random.choice(TEMPLATES)
         took_ms = random.lognormvariate(4, 0.7)
         with self.lock:
             self.counts["sent"] += 1
-            self.say([
-                # DogStatsD: the labels are tags.
-                f"mailer.sent:1|c|#template:{template},region:{region}",
-                # Plain statsd: the label is a part of the name. mapping.yml makes a label of it.
-                f"mailer.smtp.{region}.delivery:{took_ms:.3f}|ms",
-                # The rate 0.1 says that this line stands for ten events.
-                f"mailer.debug.{template}:1|c|@0.1",
-                f"mailer.queue:{random.randrange(50)}|g",
-                f"mailer.recipients:user{random.randrange(100)}|s",
-            ])
+            self.say(
+                [
+                    # DogStatsD: the labels are tags.
+                    f"mailer.sent:1|c|#template:{template},region:{region}",
+                    # Plain statsd: the label is a part of the name. mapping.yml makes a label of it.
+                    f"mailer.smtp.{region}.delivery:{took_ms:.3f}|ms",
+                    # The rate 0.1 says that this line stands for ten events.
+                    f"mailer.debug.{template}:1|c|@0.1",
+                    f"mailer.queue:{random.randrange(50)}|g",
+                    f"mailer.recipients:user{random.randrange(100)}|s",
+                ]
+            )
 
-    def run(self):
+    def run(self) -> None:
         while True:
             self.mail()
             time.sleep(MAIL_EVERY_S)
 
-    def burst(self, count):
+    def burst(self, count: int) -> None:
         for start in range(0, count, LINES_PER_PACKET):
             size = min(LINES_PER_PACKET, count - start)
             with self.lock:
                 self.say(["mailer.burst:1|c"] * size)
                 self.counts["burst"] += size
 
-    def flood(self, count):
+    def flood(self, count: int) -> None:
         run = f"{random.getrandbits(32):08x}"
         for start in range(0, count, LINES_PER_PACKET):
             numbers = range(start, min(start + LINES_PER_PACKET, count))
             lines = [
-                f"mailer.opened:1|c|#user:{run}-{number}"
-                if number % 2
-                else f"mailer.user-{run}-{number}.opened:1|c"
+                f"mailer.opened:1|c|#user:{run}-{number}" if number % 2 else f"mailer.user-{run}-{number}.opened:1|c"
                 for number in numbers
             ]
             with self.lock:
@@ -109,7 +109,7 @@ class Handler(BaseHTTPRequestHandler):
 
     timeout = TIMEOUT_S
 
-    def respond(self, status, body):
+    def respond(self, status: int, body: object) -> None:
         self.send(status, json.dumps(body) + "\n", "application/json")
 
     def send(self, status: int, text: str, content_type: str) -> None:
@@ -120,7 +120,7 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def do_GET(self):
+    def do_GET(self) -> None:
         host = self.headers.get("Host", f"localhost:{PORT}")
         if self.path == "/":
             self.respond(200, {**MAILER.counts, "help": f"curl http://{host}/help"})
@@ -131,7 +131,7 @@ class Handler(BaseHTTPRequestHandler):
         else:
             self.respond(404, {"error": "no such page"})
 
-    def do_POST(self):
+    def do_POST(self) -> None:
         url = urllib.parse.urlsplit(self.path)
         work = {"/burst": MAILER.burst, "/flood": MAILER.flood}.get(url.path)
         count = urllib.parse.parse_qs(url.query).get("count", [""])[0]
@@ -143,11 +143,11 @@ class Handler(BaseHTTPRequestHandler):
             work(int(count))
             self.respond(200, MAILER.counts)
 
-    def log_message(self, *_):
+    def log_message(self, format: str, *args: object) -> None:
         """Logs nothing, because the health check alone would fill the log."""
 
 
-def main():
+def main() -> None:
     # The first process of a container ignores SIGTERM unless it has a handler for it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     threading.Thread(target=MAILER.run, daemon=True).start()

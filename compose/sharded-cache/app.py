@@ -20,7 +20,9 @@ import socket
 import sys
 import urllib.parse
 from collections import Counter
+from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Literal, Self
 
 PORT = 8000
 MEMCACHED = ("127.0.0.1", 11211)
@@ -38,24 +40,24 @@ class StoreError(Exception):
 class Connection:
     """A connection to memcached or Redis. It reads lines and blocks of bytes."""
 
-    def __init__(self, address):
+    def __init__(self, address: tuple[str, int]) -> None:
         self.socket = socket.create_connection(address, TIMEOUT_S)
         self.reader = self.socket.makefile("rb")
 
-    def __enter__(self):
+    def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         self.reader.close()
         self.socket.close()
 
-    def line(self):
+    def line(self) -> bytes:
         line = self.reader.readline(4096)
         if not line.endswith(b"\r\n"):
             raise StoreError("connection closed")
         return line[:-2]
 
-    def block(self, size):
+    def block(self, size: int) -> bytes:
         block = self.reader.read(size + 2)
         if len(block) != size + 2:
             raise StoreError("connection closed")
@@ -68,14 +70,14 @@ class Memcached:
     address = MEMCACHED
 
     @staticmethod
-    def set(connection, key, value):
+    def set(connection: Connection, key: bytes, value: bytes) -> None:
         connection.socket.sendall(b"set %s 0 0 %d\r\n%s\r\n" % (key, len(value), value))
         reply = connection.line()
         if reply != b"STORED":
             raise StoreError(reply.decode(errors="replace"))
 
     @staticmethod
-    def get(connection, key):
+    def get(connection: Connection, key: bytes) -> bytes | None:
         connection.socket.sendall(b"get %s\r\n" % key)
         reply = connection.line()
         if reply == b"END":
@@ -93,7 +95,7 @@ class Redis:
     address = REDIS
 
     @staticmethod
-    def command(connection, *words):
+    def command(connection: Connection, *words: bytes) -> bytes | None:
         parts = [b"*%d\r\n" % len(words)]
         parts += [b"$%d\r\n%s\r\n" % (len(word), word) for word in words]
         connection.socket.sendall(b"".join(parts))
@@ -106,23 +108,23 @@ class Redis:
         return reply
 
     @classmethod
-    def set(cls, connection, key, value):
+    def set(cls, connection: Connection, key: bytes, value: bytes) -> None:
         cls.command(connection, b"SET", key, value)
 
     @classmethod
-    def get(cls, connection, key):
+    def get(cls, connection: Connection, key: bytes) -> bytes | None:
         return cls.command(connection, b"GET", key)
 
 
-STORES = {"cache": Memcached, "db": Redis}
-SEEN = Counter()
+STORES: dict[str, type[Memcached] | type[Redis]] = {"cache": Memcached, "db": Redis}
+SEEN: Counter[str] = Counter()
 
 
-def attempt(store, action, key, *value):
+def attempt(store: str, action: Literal["get", "set"], key: bytes, *value: bytes) -> bytes | None:
     """Runs one operation on a new connection. Every failure is raised as a StoreError."""
     try:
         with Connection(STORES[store].address) as connection:
-            result = getattr(STORES[store], action)(connection, key, *value)
+            result: bytes | None = getattr(STORES[store], action)(connection, key, *value)
     except StoreError:
         SEEN[f"{store} {action} error"] += 1
         raise
@@ -133,9 +135,10 @@ def attempt(store, action, key, *value):
     return result
 
 
-def fill(store, count):
+def fill(store: str, count: int) -> dict[str, object]:
     """Writes `count` keys. Returns how many were stored, and which errors occurred."""
-    stored, errors = 0, Counter()
+    stored = 0
+    errors: Counter[str] = Counter()
     for number in range(count):
         try:
             attempt(store, "set", b"key:%d" % number, b"value of key:%d" % number)
@@ -145,9 +148,10 @@ def fill(store, count):
     return {"stored": stored, "errors": sum(errors.values()), "error_texts": errors}
 
 
-def read(store, count):
+def read(store: str, count: int) -> dict[str, object]:
     """Reads `count` keys. A value that differs from the written one counts as wrong."""
-    hits, misses, wrong, errors = 0, 0, 0, Counter()
+    hits, misses, wrong = 0, 0, 0
+    errors: Counter[str] = Counter()
     for number in range(count):
         try:
             value = attempt(store, "get", b"key:%d" % number)
@@ -186,7 +190,7 @@ class Handler(BaseHTTPRequestHandler):
 
     timeout = TIMEOUT_S
 
-    def respond(self, status, body, kind="text/plain; charset=utf-8"):
+    def respond(self, status: int, body: str | bytes, kind: str = "text/plain; charset=utf-8") -> None:
         body = body if isinstance(body, bytes) else body.encode()
         self.send_response(status)
         self.send_header("Content-Type", kind)
@@ -194,17 +198,17 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def page(self):
+    def page(self) -> None:
         host = html.escape(self.headers.get("Host", f"localhost:{PORT}"))
         rows = "".join(f"<tr><td>{k}<td>{n}" for k, n in sorted(dict(SEEN).items()))
         self.respond(200, PAGE.format(host=host, rows=rows), "text/html; charset=utf-8")
 
-    def key(self, text):
+    def key(self, text: str) -> bytes | None:
         key = urllib.parse.unquote_to_bytes(text)
         plain = all(byte > 32 and byte != 127 for byte in key)
         return key if 0 < len(key) <= KEY_BYTES_MAX and plain else None
 
-    def one(self, store, name, *value):
+    def one(self, store: str, name: str, *value: bytes) -> None:
         key = self.key(name)
         if key is None:
             self.respond(400, f"a key has 1 to {KEY_BYTES_MAX} bytes and no blanks\n")
@@ -221,18 +225,18 @@ class Handler(BaseHTTPRequestHandler):
         else:
             self.respond(200, found, "application/octet-stream")
 
-    def many(self, work, store, query):
+    def many(self, work: Callable[[str, int], dict[str, object]], store: str, query: str) -> None:
         count = urllib.parse.parse_qs(query).get("count", ["300"])[0]
         if not count.isdecimal() or int(count) > COUNT_MAX:
             self.respond(400, f"count is a number up to {COUNT_MAX}\n")
             return
         self.respond(200, json.dumps(work(store, int(count))) + "\n", "application/json")
 
-    def route(self):
+    def route(self) -> tuple[list[str], str]:
         url = urllib.parse.urlsplit(self.path)
         return url.path.split("/", 2)[1:] + [""], url.query
 
-    def do_GET(self):
+    def do_GET(self) -> None:
         (first, second, *_), query = self.route()
         if first == "" and second == "":
             self.page()
@@ -245,7 +249,7 @@ class Handler(BaseHTTPRequestHandler):
         else:
             self.respond(404, "no such page\n")
 
-    def do_PUT(self):
+    def do_PUT(self) -> None:
         (first, second, *_), _ = self.route()
         size = self.headers.get("Content-Length", "")
         if first not in STORES:
@@ -255,18 +259,18 @@ class Handler(BaseHTTPRequestHandler):
         else:
             self.one(first, second, self.rfile.read(int(size)))
 
-    def do_POST(self):
+    def do_POST(self) -> None:
         (first, second, *_), query = self.route()
         if first == "fill" and second in STORES:
             self.many(fill, second, query)
         else:
             self.respond(404, "no such page\n")
 
-    def log_message(self, *_):
+    def log_message(self, format: str, *args: object) -> None:
         """Logs nothing, because the health check alone would fill the log."""
 
 
-def main():
+def main() -> None:
     # The first process of a container ignores SIGTERM unless it has a handler for it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     ThreadingHTTPServer(("0.0.0.0", PORT), Handler).serve_forever()

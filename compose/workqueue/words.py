@@ -33,7 +33,7 @@ def count(path: pathlib.Path) -> Counter[str]:
 
 
 def read(path: pathlib.Path) -> Counter[str]:
-    counts = Counter()
+    counts: Counter[str] = Counter()
     for line in path.read_text().splitlines():
         word, number = line.split()
         counts[word] = int(number)

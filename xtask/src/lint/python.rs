@@ -1,5 +1,4 @@
-//! Checks Python files: all of them with ruff, and those that are not tests with mypy. `ruff.toml` lists the files that
-//! both leave out.
+//! Checks Python files: all of them with ruff, and those that are not tests with mypy.
 
 use std::path::Path;
 use std::process::Command;
@@ -37,7 +36,8 @@ pub(super) fn check(root: &Path) -> Result<()> {
             continue;
         }
         // Each file is checked alone, because mypy refuses two modules of one name, such as `app.py` of two recipes.
-        // The libraries that they import are installed only in containers, and imported files may be left out.
+        // The libraries that they import are installed only in containers. Errors in an imported file are
+        // silenced, because that file's own check reports them.
         let mut command = Command::new(&mypy);
         command.args([
             "--strict",
@@ -66,7 +66,7 @@ mod tests {
     const UNUSED_IMPORT: &str = "import os\n";
 
     #[test]
-    fn new_files_are_checked_and_only_sources_need_types() {
+    fn all_files_are_checked_and_only_sources_need_types() {
         if testing::python::programs(RUFF).is_none() {
             return;
         }
@@ -74,7 +74,6 @@ mod tests {
         fs::copy(e2e::root().join("ruff.toml"), root.path().join("ruff.toml")).unwrap();
 
         for (path, text, failing_tool) in [
-            ("compose/metrics/mailer.py", UNUSED_IMPORT, None),
             ("images/a/tests/new.py", WITHOUT_TYPES, None),
             ("images/a/tests/new.py", UNUSED_IMPORT, Some("ruff")),
             ("compose/metrics/new.py", WITH_TYPES, None),

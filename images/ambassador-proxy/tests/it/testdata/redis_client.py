@@ -112,8 +112,9 @@ def main():
     plain, resp2, secret = (int(port) for port in sys.argv[1:4])
     battery("default", plain)
     battery("db0", plain, db=0, client_name="worker")
-    battery("pool", plain, connection_pool=redis.BlockingConnectionPool(
-        host="127.0.0.1", port=plain, max_connections=2))
+    battery(
+        "pool", plain, connection_pool=redis.BlockingConnectionPool(host="127.0.0.1", port=plain, max_connections=2)
+    )
     old = {"protocol": 2} if VERSION >= 5 else {}
     battery("resp2", resp2, **old)
     if VERSION >= 5:
