@@ -33,11 +33,11 @@ use crate::display::Display;
 use crate::failure::{is_retried, with_last_line};
 use crate::inputs::rows::Row;
 use crate::inputs::walk::{self, FileFilter};
-use crate::print;
 use crate::protocol::outcome::RunOutcome;
 use crate::rerun::Reason;
 use crate::server::notify::send_with_retries;
 use crate::worker::attempt::{Finished, ItemPaths};
+use crate::{frozen, print};
 
 /// The only stage.
 const STAGE: &str = "each";
@@ -52,6 +52,8 @@ pub(crate) struct Each {
     /// The rows of the input, if that is a list or a table.
     rows: Option<Vec<Row>>,
     command: Vec<String>,
+    /// The command in the form that ids cover.
+    command_in_ids: String,
     retry: Retry,
     timeout: Option<Duration>,
     pub(crate) prunes: bool,
@@ -130,6 +132,7 @@ impl Each {
             output,
             filter: FileFilter::new(&args.filter)?,
             rows,
+            command_in_ids: frozen::texts(&command),
             command,
             retry: Retry {
                 max: args.max_attempts,

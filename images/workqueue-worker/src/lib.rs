@@ -23,6 +23,7 @@ mod clock;
 mod display;
 mod exec;
 mod failure;
+mod frozen;
 mod inputs;
 mod print;
 mod protocol;

@@ -10,6 +10,7 @@ use queue::{IDS_MAX, ItemId, Known, KnownItem, Run, RunName, StageName, Stalenes
 
 use super::Submitter;
 use super::inputs::{Input, Origin};
+use crate::frozen;
 use crate::protocol::reply::unless_refused;
 use crate::rerun::fingerprint::Fingerprint;
 
@@ -165,7 +166,7 @@ impl Submitter<'_> {
             }
         });
         arguments.push(paths.map(|path| path.components().collect()).collect());
-        hash(&format!("{arguments:?}"))
+        hash(&frozen::list(arguments.iter().map(|it| frozen::texts(it))))
     }
 
     /// `None` if calls are independent of each other, or the queue is too old to track versions.

@@ -141,7 +141,7 @@ impl Each {
     /// Notes that this version of an input exists, and returns its id.
     fn register(&self, name: &str, version: &str) -> ItemId {
         // Another command makes other outputs.
-        let id = item_id(name, &format!("{version} {:?}", self.command));
+        let id = item_id(name, &format!("{version} {}", self.command_in_ids));
         self.known.lock().insert(hash(&id));
         id.into()
     }

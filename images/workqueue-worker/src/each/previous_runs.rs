@@ -50,7 +50,7 @@ pub(crate) fn compare_with_known(
 /// directory, and the outputs of another command are not obsolete.
 pub(crate) fn command_since(each: &Each, state: &Path, now: WallMs) -> Result<WallMs> {
     let path = state.join("command");
-    let prefix = format!("{:016x} ", hash(&format!("{:?}", each.command)));
+    let prefix = format!("{:016x} ", hash(&each.command_in_ids));
     let text = fs::read_to_string(&path).unwrap_or_default();
     if let Some(Ok(since_ms)) = text.strip_prefix(&prefix).map(str::parse) {
         return Ok(WallMs::new(since_ms));

@@ -242,8 +242,17 @@ impl From<&Metadata> for FileStatus {
         let size = metadata.len();
         let modified = (metadata.mtime(), metadata.mtime_nsec());
         // File systems reuse the inode of a deleted file, but the new file has another change time.
-        let identity = (file_id(metadata), metadata.ctime(), metadata.ctime_nsec());
-        let stamp = Stamp(hash(&format!("{identity:?} {modified:?} {size}")));
+        let (device, inode) = file_id(metadata);
+        let identity = format!(
+            "(({device}, {inode}), {}, {})",
+            metadata.ctime(),
+            metadata.ctime_nsec()
+        );
+        // Stamps are stored, so this text must never change.
+        let stamp = Stamp(hash(&format!(
+            "{identity} ({}, {}) {size}",
+            modified.0, modified.1
+        )));
         Self {
             size,
             modified,
