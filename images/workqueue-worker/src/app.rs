@@ -78,7 +78,7 @@ pub fn main() -> ExitCode {
 
 fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
     if let Err(error) = stages::refuse_misplaced(&loaded) {
-        return Ok(directory::misconfigured(&error));
+        return Ok(foreground::misconfigured(&error).into());
     }
     match &loaded.subcommand {
         Subcommand::Run => serve(&loaded, Role::Both),
@@ -90,7 +90,7 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
             OwnCommand::Run(args) => match crate::each::Each::new(args) {
                 Ok(Some(each)) => directory::run(&loaded, each),
                 Ok(None) => serve(&loaded, Role::Both),
-                Err(error) => Ok(directory::misconfigured(&error)),
+                Err(error) => Ok(foreground::misconfigured(&error).into()),
             },
             OwnCommand::Make(args) => make::run(&loaded, args),
             OwnCommand::Serve => serve(&loaded, Role::Queue),
@@ -202,7 +202,7 @@ fn serve(loaded: &Loaded<Args>, role: Role) -> Result<ExitCode> {
         let mut machine = machine(args, &state)?;
         machine.stages = stages::chosen(loaded);
         if let Err(error) = stages::check(&machine.stages, &pipeline) {
-            return Ok(directory::misconfigured(&error));
+            return Ok(foreground::misconfigured(&error).into());
         }
         let watcher = Box::new(cli::log_attempt);
         let worker = Worker::start(source, pipeline, machine, watcher, &handle)?;

@@ -7,6 +7,7 @@ mod gc;
 mod inputs;
 mod link;
 pub(crate) mod make;
+mod policy;
 mod restart;
 pub(crate) mod scale;
 mod sources;
@@ -33,6 +34,7 @@ use tokio::time::sleep;
 use tracing::info;
 
 use self::link::Link;
+use self::policy::Policy;
 use crate::client::Client;
 use crate::config::{Args, ClientCommand, ItemArgs, StageArgs, SubmitArgs};
 use crate::protocol::reply::{Unavailable, unless_refused};
@@ -54,6 +56,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// A client command.
 struct QueueCommand {
     client: Link,
+    policy: Policy,
     /// Whether the response is printed as JSON.
     json: bool,
     /// Whether the command waits for items, and so outlasts any outage of the queue.
@@ -61,9 +64,9 @@ struct QueueCommand {
 }
 
 /// A command that submits items: `submit` or `make`.
-struct Submitter<'a> {
+struct Submitter {
     queue: QueueCommand,
-    args: &'a SubmitArgs,
+    args: SubmitArgs,
 }
 
 /// Runs a command, and returns its exit code. If the queue does not respond, that is an exit code too.
@@ -76,12 +79,20 @@ pub(crate) fn run(command: &ClientCommand, args: &Args) -> Result<ExitCode> {
     let client = Client::new(&args.url, &tokens, runtime.handle().clone())?;
     let queue = QueueCommand {
         client: Link::Remote(Box::new(client)),
+        policy: Policy::Client,
         json: command.prints_json(),
         waits: command.waits(),
     };
     let result = runtime.block_on(async {
         match command {
-            ClientCommand::Submit(args) => Submitter { queue, args }.submit().await,
+            ClientCommand::Submit(args) => {
+                Submitter {
+                    queue,
+                    args: SubmitArgs::clone(args),
+                }
+                .submit()
+                .await
+            }
             ClientCommand::Status(_) => queue.status().await,
             ClientCommand::Wait(args) => queue.wait(args).await,
             ClientCommand::Logs(args) => queue.logs(args).await,

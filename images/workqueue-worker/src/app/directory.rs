@@ -1,36 +1,35 @@
 //! Runs a command for all files of a directory, and exits.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use management::{Handle, Loaded};
+use management::{Listener, Loaded};
 use parking_lot::Mutex;
-use queue::{Choice, Item, ItemId, Pause, StageStatus, State, Submission, ask};
+use queue::{Choice, Item, ItemId, StageStatus, State, Submission, ask};
 use queue_store::QueueStore;
 use timestamps::WallMs;
 
-use super::foreground::{self, LEFT, UNFINISHED, is_default};
+use super::foreground::{
+    Ending, Job, LEFT, Next, POLL_INTERVAL, Session, UNFINISHED, is_default, misconfigured,
+    running_items,
+};
 use super::web_ui::RunWebUi;
-use super::{Work, machine, observe, watch};
-use crate::config::Args;
-use crate::display::Counts;
+use crate::config::{Args, Config};
+use crate::display::{Counts, Display};
 use crate::each::previous_runs::{
     command_since, compare_with_known, count_others, forget_others, name_crashing_items, was_killed,
 };
 use crate::each::{Each, EachSource, Planned, STATE};
 use crate::protocol::outcome::RunOutcome;
 use crate::protocol::reply::AskError;
-use crate::protocol::tokens::Tokens;
 use crate::rerun::{self, obsolete::Obsolete};
 use crate::server::broker::Broker;
-use crate::server::local::Local;
-use crate::storage::blobs::Blobs;
-use crate::worker::Worker;
-use crate::{IMAGE, print};
+use crate::worker::attempt::Finished;
+use crate::{clock, print};
 
 /// Items in one request.
 const CHUNK: usize = 1000;
@@ -38,8 +37,6 @@ const CHUNK: usize = 1000;
 const CHUNK_BYTES: u64 = 64 * 1024 * 1024;
 /// Time without progress after which the bar names the running files.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
-/// Interval between checks of files that another program is writing.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// While more than this many files are left, the counts of the queue are read only after [`BUSY_PAUSE`].
 const MANY_FILES: u64 = 50;
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
@@ -47,8 +44,6 @@ const BUSY_PAUSE: Duration = Duration::from_millis(20);
 /// are processed as they are, as soon as all other files have ended.
 const GROWING_MAX: Duration = Duration::from_secs(5);
 
-/// `EX_USAGE` of all images.
-const MISCONFIGURED: u8 = 2;
 const DEAD: u8 = 1;
 
 /// The numbers of files of this call.
@@ -62,27 +57,33 @@ struct Files {
     cancelled_earlier: u64,
 }
 
-/// Hands the files of a directory to the queue, and waits until all of them have ended.
-struct Driver {
+/// Hands the files of a directory to the queue.
+struct EachJob {
     each: Arc<Each>,
-    broker: Broker,
+    session: Session,
+    page: Option<RunWebUi>,
+    /// The files that were found, until they are submitted.
+    planned: Mutex<Vec<Planned>>,
+    /// `None` before the first files are submitted.
+    waiting: Mutex<Option<Waiting>>,
     files: Mutex<Files>,
     /// The ids of the submitted files. `None` in a new queue, which has no obsolete outputs.
     ids: Option<Mutex<Vec<ItemId>>>,
-    /// Why the run has ended early.
-    failure: Mutex<Option<anyhow::Error>>,
-    handle: Handle,
-    runtime: tokio::runtime::Handle,
     /// Whether the previous call was killed, so that this one continues it.
     is_restart: bool,
     /// Outputs from before this time belong to another command line.
     command_since: WallMs,
 }
 
-/// Reports a configuration error, and returns its exit code.
-pub(super) fn misconfigured(error: &anyhow::Error) -> ExitCode {
-    management::logging::log_fatal_error(IMAGE.name, error);
-    MISCONFIGURED.into()
+/// The progress of a run whose complete files are submitted.
+struct Waiting {
+    total: u64,
+    left: u64,
+    /// The files that another program is writing.
+    growing: Vec<Planned>,
+    started_at: Instant,
+    checked_at: Instant,
+    progressed_at: Instant,
 }
 
 pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
@@ -92,234 +93,230 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     }
     let mut planned = match each.plan() {
         Ok(planned) => planned,
-        Err(error) => return Ok(misconfigured(&error)),
+        Err(error) => return Ok(misconfigured(&error).into()),
+    };
+    let state = if is_default(loaded, "state") {
+        each.output.join(STATE)
+    } else {
+        std::path::absolute(&loaded.args.state)?
     };
     if each.dry_run {
         planned.iter().try_for_each(|planned| each.show(planned))?;
         return Ok(ExitCode::SUCCESS);
     }
 
-    let handle = foreground::start(loaded)?;
-    let runtime = handle.start_runtime("io", None)?;
+    let opened_at = clock::now();
+    let session = open(loaded, &each, &state)?;
+    let Session {
+        broker, runtime, ..
+    } = &session;
     let _entered = runtime.enter();
-
-    let state = if is_default(loaded, "state") {
-        each.output.join(STATE)
-    } else {
-        std::path::absolute(&loaded.args.state)?
-    };
-    let pipeline = each.pipeline();
-    let each = Arc::new(each);
-    let opened_at = WallMs::after_origin(SystemTime::UNIX_EPOCH.elapsed()?);
-    let mut store = QueueStore::files(&state)?;
-    let blobs = Blobs::open(None, &state.join("blobs"), &mut store, &runtime)?;
-    let broker = Broker::start(store, pipeline.clone(), &Tokens::default(), &handle)?;
-    observe(&handle, &broker, &state);
-    handle.without_saved_state(
-        "`run --each` keeps its progress in its state directory; repeat the call to continue a run",
-    );
-    let page = RunWebUi::start(loaded, &broker, &blobs, &handle)?.map(Arc::new);
+    let page = RunWebUi::start(loaded, broker, &session.blobs, &session.handle)?;
 
     let stages = broker.ask_blocking(ask::Status)?.stages;
     let has_history = stages.iter().any(|stage| count(stage, &State::ALL) > 0);
     if has_history {
-        compare_with_known(&each, &mut planned, &broker)?;
+        compare_with_known(&each, &mut planned, broker)?;
     }
     // The worker must not begin with files of an earlier call.
-    runtime.block_on(forget_others(&planned, &broker))?;
-    let command_since = command_since(&each, &state, opened_at)?;
-    let is_restart = was_killed(&each, &broker, opened_at)?;
-    let cancelled_earlier = count_others(&planned, &broker, State::Cancelled)?;
-    let is_exclusive = page.is_none()
-        && cancelled_earlier == 0
-        && count_others(&planned, &broker, State::Done)? == 0;
-    // An earlier call may have named a program that cannot be run.
-    broker.ask_blocking(ask::Pause(Pause::default()))?;
+    runtime.block_on(forget_others(&planned, broker))?;
+    let count_others = |state| runtime.block_on(count_others(&planned, broker, state));
+    let cancelled_earlier = count_others(State::Cancelled)?;
+    let is_exclusive = page.is_none() && cancelled_earlier == 0 && count_others(State::Done)? == 0;
 
-    let local = Local {
-        broker: broker.clone(),
-        blobs,
-    };
-    let source = Arc::new(EachSource::new(local, Arc::clone(&each), is_exclusive));
-    let watching = Arc::clone(&each);
-    let watcher = Box::new(move |item: &_, finished: &_| watching.ended(item, finished));
-    let mut machine = machine(&loaded.args, &state)?;
-    // With one slot, users rely on the order of results. With `--halt`, no command may start after the last failure.
-    machine.takes_items_ahead = machine.slots > 1 && each.halt.is_none();
-    let worker = Worker::start(source, pipeline, machine, watcher, &handle)?;
-    watch(&handle, &worker);
-    handle.set_ready(true);
-
-    let driver = Arc::new(Driver {
-        each: Arc::clone(&each),
-        broker: broker.clone(),
+    let each = Arc::new(each);
+    let source = EachSource::new(
+        session.local(),
+        Arc::clone(&each),
+        is_exclusive,
+        runtime.clone(),
+    );
+    let job = EachJob {
+        command_since: command_since(&each, &state, opened_at)?,
+        is_restart: runtime.block_on(was_killed(&each, broker, opened_at))?,
+        each,
+        session: session.clone(),
+        page,
         files: Mutex::new(Files {
             submitted: 0,
             waiting: planned.len() as u64,
             cancelled_earlier,
         }),
+        planned: Mutex::new(planned),
+        waiting: Mutex::default(),
         ids: has_history.then(Mutex::default),
-        failure: Mutex::default(),
-        handle: handle.clone(),
-        runtime: runtime.clone(),
-        is_restart,
-        command_since,
-    });
-    let running_driver = Arc::clone(&driver);
-    let driver_page = page.clone();
-    thread::Builder::new()
-        .name("drive".to_owned())
-        .spawn(move || running_driver.run(planned, driver_page.as_deref()))
-        .context("starting a thread failed; raise the process limit")?;
-
-    let work = Work {
-        worker: Some(Arc::clone(&worker)),
-        queue: Some(broker.clone()),
-        listener: page.map(|page| Arc::clone(&page.listener)),
     };
-    let reason = foreground::run(&handle, work, &each.display, loaded.shared.grace);
-
-    let outcome = tally(&broker, &driver.files.lock())?;
-    each.print_summary();
-    print::result(&outcome)?;
-    if let Some(error) = driver.failure.lock().take() {
-        return Ok(misconfigured(&error));
-    }
-    if reason.code() != 0 {
-        return Ok(reason.code().into());
-    }
-    if outcome.left > 0 {
-        return Ok(LEFT.into());
-    }
-    if outcome.dead + outcome.cancelled > 0 || each.has_unreadable() {
-        return Ok(DEAD.into());
-    }
-    Ok(ExitCode::SUCCESS)
+    Ok(session.run(loaded, job, Arc::new(source))?.into())
 }
 
-// === impl Driver ===
+fn open(loaded: &Loaded<Args>, each: &Each, state: &Path) -> Result<Session> {
+    let config = Config {
+        pipeline: each.pipeline(),
+        retention: Duration::MAX,
+        blobs: None,
+    };
+    let no_backup =
+        "`run --each` keeps its progress in its state directory; repeat the call to continue a run";
+    Session::open(loaded, no_backup, config, state, || {
+        QueueStore::files(state)
+    })
+}
 
-impl Driver {
-    /// Processes all files, announces the result, and shuts the process down.
-    fn run(&self, planned: Vec<Planned>, page: Option<&RunWebUi>) {
-        let mut result = self.drive(planned);
-        // A shutdown has no time to read many items.
-        if result.is_ok() && !self.is_stopped() {
-            result = name_crashing_items(&self.each, &self.broker)
-                .and_then(|()| self.settle_obsolete_outputs());
-        }
-        *self.failure.lock() = result.err();
+// === impl EachJob ===
 
-        // A user who stops the run needs no notification of its end.
-        let has_ended_by_itself = !self.is_stopped();
-        if let Ok(outcome) = tally(&self.broker, &self.files.lock()) {
-            if let Some(page) = page {
-                page.end(outcome.clone());
-            }
-            if has_ended_by_itself {
-                self.runtime.block_on(self.each.notify(&outcome));
-            }
-        }
-        self.handle.shutdown();
+impl Job for EachJob {
+    fn display(&self) -> &Arc<Display> {
+        &self.each.display
     }
 
-    fn settle_obsolete_outputs(&self) -> Result<()> {
-        let Some(ids) = self.ids.as_ref().map(Mutex::lock) else {
-            return Ok(());
+    /// With `--halt`, no command may start after the last failure.
+    fn allows_prefetch(&self) -> bool {
+        self.each.halt.is_none()
+    }
+
+    fn listener(&self) -> Option<Arc<Listener>> {
+        self.page.as_ref().map(|page| Arc::clone(&page.listener))
+    }
+
+    fn ended(&self, item: &Item, finished: &Finished) {
+        self.each.ended(item, finished);
+    }
+
+    fn advance(&self) -> Result<Next> {
+        let mut waiting = self.waiting.lock();
+        let waiting = match &mut *waiting {
+            Some(waiting) => waiting,
+            none => none.insert(self.begin()?),
+        };
+        if !waiting.growing.is_empty() && waiting.checked_at.elapsed() >= POLL_INTERVAL {
+            let again = waiting
+                .growing
+                .iter()
+                .filter_map(|file| self.each.plan_again(file));
+            waiting.growing = self.submit_complete(again.collect())?;
+            waiting.checked_at = Instant::now();
+        }
+
+        let status = self.session.broker.statistics().status;
+        let Some(stage) = status.stages.first() else {
+            return Ok(Next::Wait(Duration::ZERO));
+        };
+        if let Some(reason) = &stage.paused {
+            bail!("the command cannot be started, so the other files are not processed: {reason}");
+        }
+        let submitted_left = count(stage, &UNFINISHED);
+        let left = submitted_left + waiting.growing.len() as u64;
+        let failed = count(stage, &[State::Dead]);
+        if std::mem::replace(&mut waiting.left, left) != left {
+            waiting.progressed_at = Instant::now();
+        }
+        let pause = self.show_progress(waiting, failed);
+
+        let is_halted = self.each.is_halted() || self.each.halt.is_some_and(|halt| failed >= halt);
+        if left == 0 || is_halted || self.each.has_lost_output() {
+            return Ok(Next::Finish);
+        }
+        if submitted_left == 0 && waiting.started_at.elapsed() >= GROWING_MAX {
+            self.submit_growing(std::mem::take(&mut waiting.growing))?;
+        }
+        Ok(Next::Wait(pause))
+    }
+
+    async fn finish(&self) -> Result<u8> {
+        let broker = &self.session.broker;
+        name_crashing_items(&self.each, broker).await?;
+        let Some(ids) = self
+            .ids
+            .as_ref()
+            .map(|ids| std::mem::take(&mut *ids.lock()))
+        else {
+            return Ok(0);
         };
         let ids: Vec<&ItemId> = ids.iter().collect();
-        let obsolete =
-            self.runtime
-                .block_on(Obsolete::find(&self.broker, &ids, &self.each.output))?;
+        let obsolete = Obsolete::find(broker, &ids, &self.each.output).await?;
         self.each.display.finish();
         obsolete
             .since(self.command_since)
             .settle(self.each.prunes)?;
-        Ok(())
+        Ok(0)
     }
 
-    /// Submits all files, and returns when there is nothing left to do.
-    fn drive(&self, planned: Vec<Planned>) -> Result<()> {
+    fn announce(&self) {
+        // A user who stops the run needs no notification of its end.
+        let has_ended_by_itself = !self.session.is_stopped();
+        if let Ok(outcome) = tally(&self.session.broker, &self.files.lock()) {
+            if let Some(page) = &self.page {
+                page.end(outcome.clone());
+            }
+            if has_ended_by_itself {
+                self.session.runtime.block_on(self.each.notify(&outcome));
+            }
+        }
+    }
+
+    fn report(&self, _: &Ending) -> Result<u8> {
+        let outcome = tally(&self.session.broker, &self.files.lock())?;
+        self.each.print_summary();
+        print::result(&outcome)?;
+        if outcome.left > 0 {
+            return Ok(LEFT);
+        }
+        if outcome.dead + outcome.cancelled > 0 || self.each.has_unreadable() {
+            return Ok(DEAD);
+        }
+        Ok(0)
+    }
+}
+
+impl EachJob {
+    fn begin(&self) -> Result<Waiting> {
+        let planned = std::mem::take(&mut *self.planned.lock());
         let total = planned.len() as u64;
-        let mut growing = self.submit_complete(planned)?;
-        let started = Instant::now();
-        let mut looked = Instant::now();
-        let mut previous_left = total;
-        let mut progressed_at = started;
+        let growing = self.submit_complete(planned)?;
+        let now = Instant::now();
+        Ok(Waiting {
+            total,
+            left: total,
+            growing,
+            started_at: now,
+            checked_at: now,
+            progressed_at: now,
+        })
+    }
 
-        let mut transactions = self.broker.transactions();
-        loop {
-            transactions.borrow_and_update();
-            if !growing.is_empty() && looked.elapsed() >= POLL_INTERVAL {
-                let again = growing.iter().filter_map(|file| self.each.plan_again(file));
-                growing = self.submit_complete(again.collect())?;
-                looked = Instant::now();
-            }
+    /// Updates the progress bar, and returns the minimum time until the next update.
+    fn show_progress(&self, waiting: &Waiting, failed: u64) -> Duration {
+        let Waiting { total, left, .. } = *waiting;
+        let mut pause = Duration::ZERO;
+        if self.each.halt.is_none() && left > MANY_FILES {
+            // Waking up after each of many short commands would take CPU time from them.
+            pause = BUSY_PAUSE;
+        }
 
-            let status = self.broker.statistics().status;
-            let Some(stage) = status.stages.first() else {
-                continue;
-            };
-            if let Some(reason) = &stage.paused {
-                bail!(
-                    "the command cannot be started, so the other files are not processed: {reason}"
-                );
-            }
-            let submitted_left = count(stage, &UNFINISHED);
-            let left = submitted_left + growing.len() as u64;
-            let failed = count(stage, &[State::Dead]);
-            if std::mem::replace(&mut previous_left, left) != left {
-                progressed_at = Instant::now();
-            }
-            let mut awaited = growing.first().map(|file| self.each.file_name(file));
-            if awaited.is_none()
-                && self.each.display.is_terminal
-                && progressed_at.elapsed() > STALLED_AFTER
-            {
-                awaited = self
-                    .runtime
-                    .block_on(foreground::running_items(&self.broker));
-                // This request wakes the loop like any other transaction.
-                #[expect(clippy::disallowed_methods, reason = "limits the wake-ups")]
-                thread::sleep(POLL_INTERVAL);
-            }
-            if self.is_stopped() {
-                return Ok(());
-            }
+        let mut awaited = waiting
+            .growing
+            .first()
+            .map(|file| self.each.file_name(file));
+        if awaited.is_none()
+            && self.each.display.is_terminal
+            && waiting.progressed_at.elapsed() > STALLED_AFTER
+        {
+            awaited = self
+                .session
+                .runtime
+                .block_on(running_items(&self.session.broker));
+            // This request wakes the driver like any other transaction.
+            pause = POLL_INTERVAL;
+        }
+        if !self.session.is_stopped() {
             self.each.display.update(&Counts {
                 total,
                 left,
                 failed,
                 awaited,
             });
-
-            let is_halted =
-                self.each.is_halted() || self.each.halt.is_some_and(|halt| failed >= halt);
-            if left == 0 || is_halted || self.each.has_lost_output() {
-                return Ok(());
-            }
-            if submitted_left == 0 && started.elapsed() >= GROWING_MAX {
-                self.submit_growing(std::mem::take(&mut growing))?;
-                continue;
-            }
-
-            if self.each.halt.is_none() && left > MANY_FILES {
-                // Waking up after each of many short commands would take CPU time from them.
-                #[expect(clippy::disallowed_methods, reason = "limits the wake-ups")]
-                thread::sleep(BUSY_PAUSE);
-            }
-            // The progress bar and growing files need periodic updates.
-            let change =
-                async { tokio::time::timeout(POLL_INTERVAL, transactions.changed()).await };
-            if let Ok(Err(_)) = self.runtime.block_on(change) {
-                // The queue ends with the process.
-                return Ok(());
-            }
         }
-    }
-
-    fn is_stopped(&self) -> bool {
-        foreground::is_stopped(&self.handle)
+        pause
     }
 
     /// Submits the files that are complete, and returns the others.
@@ -327,7 +324,7 @@ impl Driver {
         self.files.lock().waiting = planned.len() as u64;
         let growing = planned.extract_if(.., |file| !file.at_rest).collect();
         let mut rest = planned.as_slice();
-        while !rest.is_empty() && !self.is_stopped() {
+        while !rest.is_empty() && !self.session.is_stopped() {
             let (files, later) = rest.split_at(chunk_length(rest));
             self.submit(files)?;
             rest = later;
@@ -340,7 +337,8 @@ impl Driver {
 
     /// Submits files. Those of earlier calls are retried if they were dead-lettered, or if outputs are missing.
     fn submit(&self, planned: &[Planned]) -> Result<()> {
-        let Self { each, broker, .. } = self;
+        let each = &self.each;
+        let broker = &self.session.broker;
         let items = planned.iter().map(|planned| each.submitted(planned));
         let reply = broker.ask_blocking(ask::Submit(Submission {
             items: items.collect(),
@@ -381,7 +379,8 @@ impl Driver {
             }
             needs_rerun
         };
-        self.runtime
+        self.session
+            .runtime
             .block_on(rerun::restart(broker, choice, runs_again))
             .context("retrying the files that an earlier call left without a result failed")
     }

@@ -37,7 +37,7 @@ pub(super) struct Ending {
     pub(super) obsolete: usize,
 }
 
-impl Submitter<'_> {
+impl Submitter {
     pub(super) async fn submit(&self) -> Result<u8> {
         if self.args.watch {
             return self.watch().await;
@@ -50,8 +50,8 @@ impl Submitter<'_> {
             outputs.extend(pipeline.iter().flat_map(output_directories));
         }
 
-        let mut inputs = sources::find(self.args, &outputs).await?;
-        sources::add_flag_meta(self.args, &mut inputs.files)?;
+        let mut inputs = sources::find(&self.args, &outputs).await?;
+        sources::add_flag_meta(&self.args, &mut inputs.files)?;
         print_skipped(&inputs.skipped);
         ensure!(
             !inputs.files.is_empty() || !inputs.is_incomplete(),
@@ -176,7 +176,10 @@ impl Submitter<'_> {
         let known = self.known_runs(files).await?;
         let warnings: BTreeSet<&String> = known.iter().flat_map(|run| &run.warnings).collect();
         // The warnings concern the file system of the workers. For `make`, that is the user's own.
-        for warning in warnings.into_iter().filter(|_| !self.queue.client.is_own()) {
+        for warning in warnings
+            .into_iter()
+            .filter(|_| !self.queue.policy.shares_files_with_worker())
+        {
             explain(warning);
         }
 

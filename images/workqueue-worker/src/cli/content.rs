@@ -12,7 +12,7 @@ use crate::protocol::calls::SUBMITTED;
 use crate::storage::bucket::Bucket;
 use crate::worker::attempt::{INLINE_BYTES_MAX, inline};
 
-impl Submitter<'_> {
+impl Submitter {
     /// The content of an input as the queue gets it. `moment` is a name that no other call has.
     pub(super) async fn content(
         &self,
@@ -20,7 +20,7 @@ impl Submitter<'_> {
         moment: &str,
         is_known: bool,
     ) -> Result<Content> {
-        if self.queue.client.is_own() {
+        if self.queue.policy.shares_files_with_worker() {
             return Ok(Content::Blob(input.key_in_place()));
         }
         if is_known {

@@ -22,10 +22,6 @@ impl Link {
         }
     }
 
-    pub(super) fn is_own(&self) -> bool {
-        matches!(self, Self::Own(_))
-    }
-
     /// The client that transfers blobs.
     pub(super) fn remote(&self) -> Result<&Client> {
         match self {

@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use queue::pipeline::{Pipeline, Stage};
-use queue::{Choice, Pause, RunName, ask};
+use queue::{Choice, RunName, ask};
 
 use self::last_call::LastCall;
 use self::source::InPlace;
 use super::call::Call;
 use super::inputs::Inputs;
 use super::link::Link;
+use super::policy::Policy;
 use super::restart::Scope;
 use super::sources;
 use super::wait::Awaited;
@@ -38,16 +39,16 @@ pub(crate) enum MakeMode {
 }
 
 /// A call of `make` that has found its inputs.
-pub(crate) struct Make<'a> {
-    args: &'a SubmitArgs,
-    pipeline: &'a Pipeline,
+pub(crate) struct Make {
+    args: SubmitArgs,
+    pipeline: Pipeline,
     inputs: Inputs,
     last_call: LastCall,
 }
 
 /// A call of `make` whose work is in the queue.
-pub(crate) struct Queued<'a> {
-    command: Submitter<'a>,
+pub(crate) struct Queued {
+    command: Submitter,
     inputs: Arc<Inputs>,
     call: Call,
     last_call: LastCall,
@@ -55,23 +56,23 @@ pub(crate) struct Queued<'a> {
 
 // === impl Make ===
 
-impl<'a> Make<'a> {
+impl Make {
     /// Finds the inputs outside the directories `excluded`, and identifies them by their content.
     pub(crate) async fn new(
-        args: &'a SubmitArgs,
-        pipeline: &'a Pipeline,
+        args: SubmitArgs,
+        pipeline: Pipeline,
         state: &Path,
         excluded: &[PathBuf],
     ) -> Result<Self> {
-        let mut inputs = sources::find(args, excluded).await?;
+        let mut inputs = sources::find(&args, excluded).await?;
         print_skipped(&inputs.skipped);
         ensure!(
             !inputs.files.is_empty(),
             "nothing was run, because there are no inputs; check the paths, --include and --exclude"
         );
         digests::identify(&mut inputs.files, state)?;
-        sources::add_flag_meta(args, &mut inputs.files)?;
-        let last_call = LastCall::new(state, pipeline, &inputs.files);
+        sources::add_flag_meta(&args, &mut inputs.files)?;
+        let last_call = LastCall::new(state, &pipeline, &inputs.files);
         Ok(Self {
             args,
             pipeline,
@@ -85,14 +86,15 @@ impl<'a> Make<'a> {
         mut self,
         broker: &Broker,
         mode: MakeMode,
-    ) -> Result<Option<Queued<'a>>> {
+    ) -> Result<Option<Queued>> {
         let command = Submitter {
             queue: QueueCommand {
                 client: Link::Own(broker.clone()),
+                policy: Policy::Make,
                 json: false,
                 waits: true,
             },
-            args: self.args,
+            args: self.args.clone(),
         };
         let is_forced = command.args.again || command.args.from.is_some();
         if !is_forced
@@ -108,8 +110,6 @@ impl<'a> Make<'a> {
         }
 
         self.last_call.forget()?;
-        // An earlier call may have named a program that cannot be run.
-        broker.ask(ask::Pause(Pause::default())).await?;
         let mut call = command.begin(&mut self.inputs).await?;
         if mode == MakeMode::Run {
             // Only a dry run needs this list, which has an entry for each input.
@@ -176,7 +176,7 @@ async fn cancel_other_submissions(broker: &Broker, awaited: &Awaited) -> Result<
 
 // === impl Queued ===
 
-impl Queued<'_> {
+impl Queued {
     /// The source for the worker.
     pub(crate) fn source(&self, local: Local) -> Arc<dyn Source> {
         Arc::new(InPlace::new(local, Arc::clone(&self.inputs)))

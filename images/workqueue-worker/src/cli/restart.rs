@@ -49,7 +49,7 @@ impl Scope {
     }
 }
 
-impl Submitter<'_> {
+impl Submitter {
     /// Goes through the stages in their order, because a restart withdraws the items that follow.
     pub(super) async fn restart(&self, scope: &Scope, runs: &[KnownRun]) -> Result<Restarted> {
         let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
@@ -57,8 +57,8 @@ impl Submitter<'_> {
         let mut restarted = Restarted::default();
         for stage in &pipeline.stages {
             let directory = rerun::output_directory(stage).filter(|_| stage.replaces());
-            let is_visible =
-                self.queue.client.is_own() || directory.as_ref().is_some_and(|it| it.is_dir());
+            let is_visible = self.queue.policy.shares_files_with_worker()
+                || directory.as_ref().is_some_and(|it| it.is_dir());
             let mut is_unchecked = false;
             let mut runs_again = |item: &Item| {
                 if !scope.contains(item) {
@@ -93,7 +93,7 @@ impl Submitter<'_> {
     /// The lists in which a stage can have items to restart.
     fn candidates(&self, stage: &Stage, publishes: bool, runs: &[KnownRun]) -> Vec<Choice> {
         let mut choices = Vec::new();
-        if self.queue.client.is_own() {
+        if self.queue.policy.always_renews() {
             choices.push(small_pages(State::Dead));
             choices.extend(publishes.then(|| small_pages(State::Done)));
         } else if publishes {

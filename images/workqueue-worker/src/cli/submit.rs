@@ -62,7 +62,7 @@ impl SendOptions {
     }
 }
 
-impl Submitter<'_> {
+impl Submitter {
     /// Checks that the rows have the columns that the commands of the first stages use.
     pub(super) async fn ensure_columns(&self, inputs: &[Input]) -> Result<()> {
         let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
@@ -110,7 +110,7 @@ impl Submitter<'_> {
         }
 
         let again = is_repeated.then(|| {
-            if self.queue.client.is_own() {
+            if self.queue.policy.always_renews() {
                 Again::All
             } else {
                 results_to_repeat(&known_runs)
@@ -120,7 +120,7 @@ impl Submitter<'_> {
             .send_all(run, files, &known_runs, SendOptions { again, ..options })
             .await?;
         let Receipt { run, new, known } = receipt;
-        if !self.queue.client.is_own() {
+        if self.queue.policy.shows_submissions() {
             self.queue.print_result(
                 &format!("run={run} new={new} known={known}"),
                 &json!({"run": run, "new": new, "known": known}),
@@ -288,7 +288,7 @@ impl Submitter<'_> {
                 part => part?,
             };
             sent += count;
-            if !self.queue.client.is_own() || files.len() > FILES_MAX {
+            if self.queue.policy.shows_submissions() || files.len() > FILES_MAX {
                 progress.step(count);
             }
             receipt.run = accepted.run;
@@ -314,7 +314,7 @@ impl Submitter<'_> {
         let contents: Vec<Content> = contents.buffered(TRANSFERS_MAX).try_collect().await?;
 
         // The ids of `make` cover the content already.
-        let has_fingerprints = options.tracks_outputs && !self.queue.client.is_own();
+        let has_fingerprints = options.tracks_outputs && !self.queue.policy.has_portable_ids();
         let mut items = Vec::new();
         for (input, content) in part.iter().zip(contents) {
             let file = File {

@@ -82,7 +82,7 @@ impl KnownRun {
     }
 }
 
-impl Submitter<'_> {
+impl Submitter {
     /// Queries which submissions have some of the files.
     pub(super) async fn known_runs(&self, files: &[Input]) -> Result<Vec<KnownRun>> {
         let mut by_name: BTreeMap<RunName, KnownRun> = BTreeMap::new();
@@ -159,7 +159,7 @@ impl Submitter<'_> {
         ];
         // The project of `make` may be moved.
         let paths = self.args.paths.iter().flat_map(|path| {
-            if self.queue.client.is_own() {
+            if self.queue.policy.has_portable_ids() {
                 Ok(path.clone())
             } else {
                 absolute(path)
@@ -176,7 +176,8 @@ impl Submitter<'_> {
         }
 
         let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
-        let replaces = self.queue.client.is_own() || pipeline.stages.iter().any(Stage::replaces);
+        let replaces =
+            self.queue.policy.always_renews() || pipeline.stages.iter().any(Stage::replaces);
         // Each submission of `--watch` has only the files that were found together.
         let is_watching = self.args.watch;
         let joins = pipeline.stages.iter().any(Stage::collects_runs) && !is_watching;

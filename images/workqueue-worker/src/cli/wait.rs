@@ -87,7 +87,7 @@ impl QueueCommand {
             let previous_left = tally.items.left;
             tally = counted?;
             let ended = tally.items.done + tally.items.dead + tally.items.cancelled;
-            if !self.client.is_own() {
+            if self.policy.shows_submissions() {
                 progress.reach(ended as usize, (ended + tally.items.left) as usize);
             }
 
@@ -164,7 +164,7 @@ impl QueueCommand {
 
         let mut remedy =
             "fix or --exclude the failed inputs and repeat the command, or set `on_dead: skip`";
-        if !self.client.is_own() {
+        if self.policy.shows_submissions() {
             remedy = UNBLOCK;
             explain("`workqueue-worker logs` shows the output of all failed commands");
         }

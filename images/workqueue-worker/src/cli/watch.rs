@@ -32,7 +32,7 @@ struct Seen {
     is_submitted: bool,
 }
 
-impl Submitter<'_> {
+impl Submitter {
     /// Watches directories until the process is stopped.
     pub(super) async fn watch(&self) -> Result<u8> {
         let dirs = &self.args.paths;
@@ -67,7 +67,7 @@ impl Submitter<'_> {
             problems = new_problems;
 
             let mut complete = complete_files(&found, &mut files);
-            add_flag_meta(self.args, &mut complete)?;
+            add_flag_meta(&self.args, &mut complete)?;
             if !complete.is_empty() && self.submit_watched(&mut complete, &mut outputs).await? {
                 for input in &complete {
                     if let Origin::File(path, _) = &input.origin

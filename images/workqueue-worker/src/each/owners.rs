@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 use queue::name::decoded;
 use queue::{Item, Request, State};
 
-use super::previous_runs::pages;
 use crate::each::Each;
 use crate::protocol::reply::ReplyReceiver;
 use crate::protocol::source::{Output, OutputTaken, Source};
+use crate::rerun::requests::{for_each, small_pages};
 use crate::server::broker::Broker;
 use crate::server::local::Local;
 use crate::worker::attempt::same_content;
@@ -26,6 +26,7 @@ pub(crate) struct EachSource {
     each: Arc<Each>,
     owners: Mutex<Owners>,
     is_exclusive: bool,
+    runtime: tokio::runtime::Handle,
 }
 
 #[derive(Default)]
@@ -50,12 +51,18 @@ struct Owner {
 // === impl EachSource ===
 
 impl EachSource {
-    pub(crate) fn new(local: Local, each: Arc<Each>, is_exclusive: bool) -> Self {
+    pub(crate) fn new(
+        local: Local,
+        each: Arc<Each>,
+        is_exclusive: bool,
+        runtime: tokio::runtime::Handle,
+    ) -> Self {
         Self {
             local,
             each,
             owners: Mutex::default(),
             is_exclusive,
+            runtime,
         }
     }
 }
@@ -84,7 +91,8 @@ impl Source for EachSource {
         let is_new = |output: &Output| !owners.by_output.contains_key(&output.name);
         let may_be_earlier = |output: &Output| is_new(output) && output.exists;
         if !owners.has_earlier && outputs.iter().any(may_be_earlier) {
-            owners.add_earlier(&self.local.broker, &self.each)?;
+            self.runtime
+                .block_on(owners.add_earlier(&self.local.broker, &self.each))?;
         }
 
         // Several inputs may write the same file beside their own outputs, such as a style sheet.
@@ -130,19 +138,18 @@ impl Source for EachSource {
 
 impl Owners {
     /// Adds the outputs of earlier calls, if their inputs are still there and have not changed.
-    fn add_earlier(&mut self, broker: &Broker, each: &Each) -> Result<()> {
-        for items in pages(broker, State::Done) {
-            for item in items?.iter().filter(|item| each.is_current(item)) {
-                let input = item.input_name();
-                for output in &item.outputs {
-                    let owner = Owner {
-                        input: input.to_owned(),
-                        made: None,
-                    };
-                    self.by_output.entry(output.name.clone()).or_insert(owner);
-                }
+    async fn add_earlier(&mut self, broker: &Broker, each: &Each) -> Result<()> {
+        let add = |item: Item| {
+            for output in item.outputs.iter().filter(|_| each.is_current(&item)) {
+                let owner = Owner {
+                    input: item.input_name().to_owned(),
+                    made: None,
+                };
+                self.by_output.entry(output.name.clone()).or_insert(owner);
             }
-        }
+            Ok(())
+        };
+        for_each(broker, small_pages(State::Done), add).await?;
         self.has_earlier = true;
         Ok(())
     }

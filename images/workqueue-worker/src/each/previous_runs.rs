@@ -6,12 +6,13 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use queue::name::{decoded, hash};
-use queue::{Choice, IDS_MAX, Item, ItemId, Page, State, ask};
+use queue::{IDS_MAX, Item, ItemId, State, ask};
 use timestamps::WallMs;
 
 use super::{Each, Planned};
 use crate::rerun::cancel_others;
 use crate::rerun::fingerprint::Fingerprint;
+use crate::rerun::requests::{for_each, select, small_pages};
 use crate::server::broker::Broker;
 
 /// Cancels the unfinished items of inputs that are gone, have changed, or were for another command.
@@ -61,7 +62,11 @@ pub(crate) fn command_since(each: &Each, state: &Path, now: WallMs) -> Result<Wa
 }
 
 /// The number of items in a state that belong to other inputs or versions. This call may overwrite their outputs.
-pub(crate) fn count_others(planned: &[Planned], broker: &Broker, state: State) -> Result<u64> {
+pub(crate) async fn count_others(
+    planned: &[Planned],
+    broker: &Broker,
+    state: State,
+) -> Result<u64> {
     // A file that is still being written gets another id.
     let wanted: BTreeSet<&ItemId> = planned
         .iter()
@@ -69,62 +74,34 @@ pub(crate) fn count_others(planned: &[Planned], broker: &Broker, state: State) -
         .map(|it| &it.id)
         .collect();
     let mut count = 0;
-    for items in pages(broker, state) {
-        let is_other = |item: &&Item| !wanted.contains(&item.id);
-        count += items?.iter().filter(is_other).count() as u64;
-    }
+    let visit = |item: Item| {
+        count += u64::from(!wanted.contains(&item.id));
+        Ok(())
+    };
+    for_each(broker, small_pages(state), visit).await?;
     Ok(count)
 }
 
 /// Whether the previous call was killed: it has left leases, which may have expired since the queue was opened.
-pub(crate) fn was_killed(each: &Each, broker: &Broker, opened_at: WallMs) -> Result<bool> {
-    for items in pages(broker, State::Leased).chain(pages(broker, State::Dead)) {
-        let has_just_died = |item: &Item| each.keeps_crashing(item) && item.changed_at >= opened_at;
-        let was_running = |item: &Item| item.state == State::Leased || has_just_died(item);
-        if items?.iter().any(was_running) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+pub(crate) async fn was_killed(each: &Each, broker: &Broker, opened_at: WallMs) -> Result<bool> {
+    let has_just_died = |item: &Item| each.keeps_crashing(item) && item.changed_at >= opened_at;
+    let leased = select(broker, small_pages(State::Leased), |_| true).await?;
+    let dead = select(broker, small_pages(State::Dead), has_just_died).await?;
+    Ok(!leased.is_empty() || !dead.is_empty())
 }
 
 /// Names the items that were dead-lettered because the process was killed while they ran.
-pub(crate) fn name_crashing_items(each: &Each, broker: &Broker) -> Result<()> {
-    for items in pages(broker, State::Dead) {
-        let has_crashed_earlier = |item: &&Item| each.keeps_crashing(item) && !each.has_run(item);
-        for item in items?.iter().filter(has_crashed_earlier) {
-            let name = decoded(
-                item.files
-                    .first()
-                    .map_or(item.id.as_str(), |file| &file.name),
-            );
+pub(crate) async fn name_crashing_items(each: &Each, broker: &Broker) -> Result<()> {
+    let name = |item: Item| {
+        if each.keeps_crashing(&item) && !each.has_run(&item) {
             each.display.message(&format!(
                 "{} failed: the run was killed {} times during this item, perhaps at the memory limit; \
                  raise the limit or lower --jobs, and repeat the call",
-                String::from_utf8_lossy(&name),
+                String::from_utf8_lossy(&decoded(item.input_name())),
                 item.crashes
             ));
         }
-    }
-    Ok(())
-}
-
-/// All items in a state, page by page.
-pub(super) fn pages(broker: &Broker, state: State) -> impl Iterator<Item = Result<Vec<Item>>> {
-    let mut next_choice = Some(Choice {
-        state: Some(state),
-        ..Choice::default()
-    });
-    std::iter::from_fn(move || {
-        let choice = next_choice.take()?;
-        let Page { items, next } = match broker.ask_blocking(ask::List(choice.clone())) {
-            Ok(page) => page,
-            Err(error) => return Some(Err(error.into())),
-        };
-        next_choice = next.is_some().then_some(Choice {
-            after: next,
-            ..choice
-        });
-        Some(Ok(items))
-    })
+        Ok(())
+    };
+    for_each(broker, small_pages(State::Dead), name).await
 }

@@ -17,7 +17,7 @@ use crate::rerun::requests::{for_each, small_pages};
 /// For the hash of each known input's id: why its results did not count before the call.
 type KnownInputs = HashMap<u64, Option<Staleness>>;
 
-impl Queued<'_> {
+impl Queued {
     /// Prints what would run. Returns whether there is anything.
     pub(crate) async fn list(&self, pipeline: &Pipeline) -> Result<bool> {
         let files = &self.inputs.files;

@@ -1,6 +1,6 @@
 //! The flag that selects the output format of every client command.
 
-#[derive(clap::Args, Debug, Default)]
+#[derive(clap::Args, Clone, Debug, Default)]
 #[group(skip)]
 pub(crate) struct OutputArgs {
     /// Print JSON instead of text

@@ -16,7 +16,7 @@ use crate::inputs::walk::FilterArgs;
 pub(super) const FROM_HELP: &str =
     "Rerun this stage and the later ones, and keep the results of earlier stages";
 
-#[derive(clap::Args, Debug, Default)]
+#[derive(clap::Args, Clone, Debug, Default)]
 #[group(skip)]
 pub(crate) struct SubmitArgs {
     #[command(flatten)]
