@@ -52,6 +52,8 @@ pub(super) struct Versioning {
     pub(super) renews: bool,
     /// Identifies the calls that repeat each other. `None` if the queue is too old for that.
     series: Option<u64>,
+    /// Whether a `reduce` may keep its earlier result. A command can depend on the name that `--run` gives.
+    inherits: bool,
 }
 
 impl KnownRun {
@@ -185,6 +187,7 @@ impl Submitter {
             replaces,
             joins,
             renews: replaces && self.args.wait,
+            inherits: known.tracks_files && self.args.run.is_none(),
             series: (known.tracks_outputs && !is_watching).then(|| self.series()),
         }))
     }
@@ -198,6 +201,7 @@ impl Versioning {
             slot: String::new(),
             joins: self.joins,
             renews: self.renews,
+            inherits: self.inherits,
             series: self
                 .series
                 .map_or_else(String::new, |it| format!("{it:016x}")),

@@ -190,6 +190,12 @@ pub struct Item {
     /// Names of the published files, if later stages have taken some of them out of `outputs`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub published: Vec<String>,
+    /// All published outputs, if a `filter`, `split` or `shard` may have dropped some of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routed: Vec<File>,
+    /// Whether the command has succeeded without an output, although its stage publishes or has successors.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub wrote_nothing: bool,
     /// Keys of blobs with the whole output of the last attempts. Only stages with `logs: keep` have
     /// them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

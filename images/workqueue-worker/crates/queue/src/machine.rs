@@ -24,6 +24,8 @@ mod expiry;
 mod flow;
 mod fsck;
 mod gather;
+mod history;
+mod inheritance;
 mod key;
 mod known;
 mod leases;
@@ -36,6 +38,7 @@ mod remembered;
 mod replay;
 mod report;
 mod requeue;
+mod reroute;
 mod reuse;
 mod routing;
 mod select;
@@ -95,6 +98,7 @@ pub struct Queue {
     pipeline: Arc<Pipeline>,
     stages: StageTable,
     shapes: shapes::Shapes,
+    history: history::History,
     summary: Summary,
     /// The summary as it was last written.
     saved: Summary,
@@ -164,10 +168,13 @@ impl Queue {
         ensure!(records.get(INCOMPLETE)?.is_none(), IMPORT_UNFINISHED);
         let mut summary: Summary = read(records, SUMMARY_KEY)?.unwrap_or_default();
         let now = summary.advance_to(now);
+        let shapes = shapes::Shapes::read(records, &pipeline, summary.shape())?;
+        let previous_shape = summary.shape().and_then(|id| shapes.get(id));
+        let history = history::History::read(records, &pipeline, previous_shape)?;
         let stages = StageTable::new(&pipeline, |name| summary.number_of(name))?;
         let mut queue = Self {
-            shapes: shapes::Shapes::read(records, &pipeline, summary.shape())?,
-
+            shapes,
+            history,
             pipeline: Arc::new(pipeline),
             stages,
             // This process must deliver the events that an earlier one has left.
@@ -410,6 +417,7 @@ impl Queue {
         // An unused queue has only its summary, so that `import` takes it for empty.
         if self.summary.is_used() {
             self.shapes.save(records)?;
+            self.history.save(records)?;
         }
         self.saved.advance_to(self.summary.now());
         // A change of the time alone is not written.

@@ -300,6 +300,13 @@ impl Pipeline {
             .filter(move |&at| self[at].needs.iter().any(takes))
     }
 
+    /// Whether the outputs of a stage are published, or go to another stage.
+    #[must_use]
+    pub fn uses_outputs_of(&self, stage: &Stage) -> bool {
+        stage.run.as_ref().is_some_and(|run| run.publish.is_some())
+            || self.stages.iter().any(|it| it.follows(stage))
+    }
+
     /// The stages that get submitted files.
     pub fn entries(&self) -> impl Iterator<Item = StagePosition> + '_ {
         self.positions().filter(|&at| self[at].needs.is_empty())
@@ -348,6 +355,11 @@ impl Stage {
     #[must_use]
     pub fn replaces(&self) -> bool {
         (self.run.as_ref()).is_some_and(|run| run.replace && run.publish.is_some())
+    }
+
+    /// Whether the queue stores every file that the stage gets. Other stages only route files, and may drop them.
+    pub(crate) fn stores_inputs(&self) -> bool {
+        matches!(self.kind, Kind::Run | Kind::Gather { .. })
     }
 
     /// Whether the stage is a `reduce`, which collects the files of a whole submission.

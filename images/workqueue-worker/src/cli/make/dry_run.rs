@@ -82,6 +82,14 @@ impl Queued {
             Some(Reason::OutputDeleted) => return "an output was deleted",
             None => {}
         }
+        let mut stale = self
+            .call
+            .earlier
+            .iter()
+            .filter_map(|run| run.stale_stages.get(&item.stage));
+        if stale.any(|it| *it == Staleness::NewStage) {
+            return Staleness::NewStage.as_str();
+        }
         match earlier {
             Some(staleness) => {
                 staleness.map_or("another stage of this input runs again", Staleness::as_str)

@@ -9,6 +9,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::inheritance::Inheritance;
 use super::report::below;
 use super::{File, Item, Part, Transaction, key};
 use crate::id::{ItemId, RunName};
@@ -32,13 +33,13 @@ pub(super) struct Contribution {
     pub(super) files: List<File>,
 }
 
-/// Everything in the cache can be read again from the records. Each `gc` empties it.
+/// Losing the cache only costs time. Each `gc` empties it.
 #[derive(Default)]
 pub(super) struct ReduceCache {
     /// Large items by their ids, with only their first file and part.
     briefs: BTreeMap<ItemId, Item>,
-    /// The name of an open submission, and the parts that it takes over from earlier ones.
-    parts: Option<(RunName, PartCache)>,
+    /// The name of an open submission, and the parts and results that it takes over from earlier ones.
+    parts: Option<(RunName, PartCache, Inheritance)>,
 }
 
 /// The parts of earlier submissions, for all their stages or for one. `None` if some have expired.
@@ -87,19 +88,19 @@ impl ReduceCache {
         self.briefs.remove(id);
     }
 
-    pub(super) fn take_parts(&mut self, call: &RunName) -> PartCache {
+    pub(super) fn take_parts(&mut self, call: &RunName) -> (PartCache, Inheritance) {
         self.parts
-            .take_if(|(name, _)| name == call)
-            .map(|(_, parts)| parts)
+            .take_if(|(name, ..)| name == call)
+            .map(|(_, parts, inheritance)| (parts, inheritance))
             .unwrap_or_default()
     }
 
-    pub(super) fn keep_parts(&mut self, call: RunName, parts: PartCache) {
-        self.parts = Some((call, parts));
+    pub(super) fn keep_parts(&mut self, call: RunName, parts: PartCache, inheritance: Inheritance) {
+        self.parts = Some((call, parts, inheritance));
     }
 
     pub(super) fn forget_parts(&mut self, run: &RunName) {
-        if let Some((_, parts)) = &mut self.parts {
+        if let Some((_, parts, _)) = &mut self.parts {
             parts.forget(run);
         }
     }

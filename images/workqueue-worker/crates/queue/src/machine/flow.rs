@@ -6,11 +6,12 @@ use std::time::Duration;
 use anyhow::Result;
 use timestamps::WallMs;
 
+use super::inheritance::Inheritance;
 use super::order::place_below;
 use super::replay::Rerun;
 use super::report::{below, following, whole};
 use super::versions::Call;
-use super::{Content, File, Item, Receipt, Reply, Run, State, Submission, Transaction, key};
+use super::{Again, Content, File, Item, Receipt, Reply, Run, State, Submission, Transaction, key};
 use crate::id::{ItemId, RunName};
 use crate::machine::{ID_BYTES_MAX, Submitted};
 use crate::name::{hash, is_inside};
@@ -23,6 +24,14 @@ fn is_valid(item: &Submitted) -> bool {
         && !item.files.is_empty()
         && item.files.iter().all(|file| is_inside(&file.name))
         && item.priority <= 9
+}
+
+fn allows_inheritance(item: &Submitted) -> bool {
+    item.again != Some(Again::All)
+        && item
+            .version
+            .as_ref()
+            .is_some_and(|it| it.renews && it.inherits)
 }
 
 fn fresh(submitted: Submitted, run: &RunName, now: WallMs) -> Item {
@@ -72,7 +81,7 @@ impl Transaction<'_> {
         }
 
         let mut call = Call::new(&name, is_open != Some(false));
-        call.parts = self.queue.cache.take_parts(&name);
+        (call.parts, call.inheritance) = self.queue.cache.take_parts(&name);
         let mut receipt = Receipt {
             run: name.clone(),
             new: 0,
@@ -80,6 +89,7 @@ impl Transaction<'_> {
         };
         // A `reduce` inherits from the item that ends last, which may be the submission itself.
         let mut last = whole(&name);
+        let may_inherit = submission.items.iter().all(allows_inheritance);
         for mut submitted in submission.items {
             let again = submitted.again;
             let version = submitted.version.take();
@@ -91,6 +101,7 @@ impl Transaction<'_> {
             let rerun = Rerun {
                 joins: version.as_ref().is_some_and(|it| it.joins),
                 repeats: again.is_some() || from.is_some(),
+                restores_published: version.as_ref().is_some_and(|it| it.renews),
                 forced: from.map(|at| pipeline.stages_from(at)).unwrap_or_default(),
             };
             let mut item = fresh(submitted, &name, self.now);
@@ -127,13 +138,19 @@ impl Transaction<'_> {
         for held in call.held.values() {
             self.leave_entered(None, held)?;
         }
+        if !may_inherit {
+            call.inheritance = Inheritance::default();
+        }
         if submission.more {
             for changed in call.held.keys().chain(&call.refreshed_runs) {
                 call.parts.forget(changed);
             }
-            self.queue.cache.keep_parts(name, call.parts);
+            self.queue
+                .cache
+                .keep_parts(name, call.parts, call.inheritance);
         } else {
             self.close(&last)?;
+            self.inherit_results(&name, &call.inheritance)?;
         }
         Ok(Reply::Submitted(receipt))
     }

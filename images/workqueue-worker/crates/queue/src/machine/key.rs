@@ -15,6 +15,9 @@ pub const SUMMARY_KEY: &[u8] = b"s";
 /// The shapes that the pipeline has had.
 pub(super) const SHAPES: &[u8] = b"l";
 
+/// The commands and routes that the stages have had.
+pub(super) const HISTORY: &[u8] = b"h";
+
 /// Identifies a stage in the records. Unlike its position in the pipeline, the number never changes.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) struct StageNumber(u16);

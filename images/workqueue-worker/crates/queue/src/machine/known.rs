@@ -58,6 +58,7 @@ impl Transaction<'_> {
             submitted,
             tracks_versions: true,
             tracks_outputs: true,
+            tracks_files: true,
             unused_edit: None,
         }))
     }

@@ -210,6 +210,9 @@ pub struct Known {
     /// Whether the queue accepts `again_from` and `series`, and serves `/v1/published`.
     #[serde(default)]
     pub tracks_outputs: bool,
+    /// Whether the queue accepts the members of a `version` after `series`, and `files` in `/v1/published`.
+    #[serde(default)]
+    pub tracks_files: bool,
     /// In the response to a request without ids: an edit of the configuration file that is not in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unused_edit: Option<UnusedEdit>,
@@ -330,6 +333,9 @@ pub struct Version {
     /// `reduce` has published.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub series: String,
+    /// With `renews`: whether a `reduce` may keep the result of an earlier submission with the same inputs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub inherits: bool,
 }
 
 /// A file that a worker is about to publish.

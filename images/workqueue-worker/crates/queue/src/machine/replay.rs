@@ -1,7 +1,7 @@
 //! The one rule for every edit of the pipeline: an input is taken out of the queue, and enters the current pipeline anew.
 //!
 //! Commands have side effects and may be expensive. So an item that gets the same files as before, in a stage with the
-//! same version, takes over its earlier result instead of running. [`super::reuse`] collects these results.
+//! same command, takes over its earlier result instead of running. [`super::reuse`] collects these results.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use timestamps::WallMs;
 use super::adoption::has_ended;
 use super::report::{following, whole};
 use super::requeue::Withdrawn;
-use super::reuse::Reusable;
+use super::reuse::{Outputs, Reusable};
 use super::versions::Call;
 use super::{Item, Lease, State, Transaction, read};
 use crate::id::{ItemId, RunName};
@@ -25,6 +25,8 @@ pub(super) struct Rerun {
     pub(super) joins: bool,
     /// Whether results are computed again although they are current.
     pub(super) repeats: bool,
+    /// Whether the caller restarts items whose published files were deleted.
+    pub(super) restores_published: bool,
     /// The stages whose results are not reused.
     pub(super) forced: Vec<StagePosition>,
 }
@@ -47,15 +49,26 @@ impl Transaction<'_> {
             && !family.iter().any(is_stale)
             && !self.is_forced(&family, &rerun.forced)
         {
+            if moves {
+                call.inheritance.add(&root, &family, &rerun.forced);
+            }
             return Ok(());
         }
 
-        let reusable = self.reusable(&root, &family, &rerun.forced, &mut call.parts)?;
+        let reusable = self.reusable(
+            &root,
+            &family,
+            &rerun.forced,
+            rerun.restores_published,
+            &mut call.parts,
+        )?;
+        let changed = self.changed_stages(&family, &reusable, rewired.clone(), &rerun.forced);
         if moves {
+            call.inheritance.add(&root, &family, &changed);
             self.join_call(&family, &call.run, &rewired)?;
         }
         let root = self.indexed_item(id.as_bytes())?;
-        let changed = self.changed_stages(&family, &reusable, rewired, &rerun.forced);
+        let changed = self.with_rerouting_reduces(changed, &reusable, &rewired);
         self.withdraw_from_reduces(call, &root, &family, &changed)?;
         let leases: Vec<_> = (reusable.iter())
             .map(|it| self.queue.leases.remove(&it.item.id))
@@ -117,21 +130,6 @@ impl Transaction<'_> {
         mut changed: BTreeSet<StagePosition>,
         forced: &[StagePosition],
     ) -> BTreeSet<StagePosition> {
-        // The items after a `reduce` belong to no input, and only its next result routes them anew.
-        let pipeline = &self.queue.pipeline;
-        for at in pipeline
-            .positions()
-            .filter(|&at| pipeline[at].collects_runs())
-        {
-            if pipeline
-                .stages_from(at)
-                .iter()
-                .any(|later| changed.contains(later))
-            {
-                changed.insert(at);
-            }
-        }
-
         let kept: BTreeSet<&ItemId> = reusable.iter().map(|it| &it.item.id).collect();
         for item in family.iter().filter(|item| !kept.contains(&item.id)) {
             let has_only_passed = item.state == State::Done && item.worker.is_empty();
@@ -144,6 +142,38 @@ impl Transaction<'_> {
             .chain(&changed)
             .copied()
             .collect()
+    }
+
+    /// Adds to `changed` the `reduce` stages that get the same files as before, but must collect them again.
+    fn with_rerouting_reduces(
+        &self,
+        mut changed: BTreeSet<StagePosition>,
+        reusable: &[Reusable],
+        rewired: &BTreeSet<StagePosition>,
+    ) -> BTreeSet<StagePosition> {
+        // The items after a `reduce` belong to no input, and only its next result routes them anew.
+        let pipeline = &self.queue.pipeline;
+        for at in pipeline
+            .positions()
+            .filter(|&at| pipeline[at].collects_runs())
+        {
+            if pipeline
+                .stages_from(at)
+                .iter()
+                .any(|later| rewired.contains(later))
+            {
+                changed.insert(at);
+                changed.extend(self.queue.stages.gathers(at));
+            }
+        }
+        // Other routes give the parts other places.
+        for rerouted in reusable
+            .iter()
+            .filter(|it| matches!(it.outputs, Outputs::Recovered(_)))
+        {
+            changed.extend(self.queue.stages.gathers(rerouted.stage));
+        }
+        changed
     }
 
     /// Takes the parts of an input out of the `reduce` stages of its submissions, which then wait until the request ends.
@@ -182,11 +212,11 @@ impl Transaction<'_> {
     }
 
     /// Gives a new item the state and the results of the earlier one with its id, if both have the same files.
-    fn reuse(&mut self, earlier: Reusable, lease: Option<Lease>) -> Result<()> {
+    pub(super) fn reuse(&mut self, earlier: Reusable, lease: Option<Lease>) -> Result<()> {
         let Reusable {
             stage,
             item: old,
-            deliveries,
+            outputs,
         } = earlier;
         let is_same = |new: &Item| {
             !new.state.is_final()
@@ -212,6 +242,8 @@ impl Transaction<'_> {
             outputs: old.outputs,
             publication: old.publication,
             published: old.published,
+            routed: old.routed,
+            wrote_nothing: old.wrote_nothing,
             logs: old.logs,
             attempts: old.attempts,
             ..new
@@ -227,6 +259,16 @@ impl Transaction<'_> {
             return self.enqueue(stage, item);
         }
 
+        let deliveries = match outputs {
+            Outputs::Delivered(deliveries) => deliveries,
+            Outputs::Recovered(files) => {
+                item.outputs.clear();
+                if self.directory_of(&item).is_some() {
+                    item.published = files.iter().map(|file| file.name.clone()).collect();
+                }
+                return self.route_outputs(stage, item, files);
+            }
+        };
         self.queue.routing.begin();
         for name in &old.unrouted {
             if let Some(split) = self.queue.pipeline.position(name) {

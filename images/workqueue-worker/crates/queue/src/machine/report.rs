@@ -8,7 +8,7 @@ use retry_policy::RetryPolicy;
 use timestamps::WallMs;
 
 use super::order::{place_below, sort_by_name, with_byte_number};
-use super::{Failure, File, Item, Outcome, Report, State, Timing, Transaction, Verdict};
+use super::{Content, Failure, File, Item, Outcome, Report, State, Timing, Transaction, Verdict};
 use crate::id::{ItemId, RunName};
 use crate::item::ShapeId;
 use crate::name::hash;
@@ -83,8 +83,32 @@ impl Transaction<'_> {
             self.gather(stage, part)?;
             return self.finish(stage, item, State::Done);
         }
-        self.queue.routing.begin();
+        self.route_outputs(stage, item, files)
+    }
 
+    /// Finishes an item whose command has made these files, now or under other routes.
+    pub(super) fn route_outputs(
+        &mut self,
+        stage: StagePosition,
+        mut item: Item,
+        files: Vec<File>,
+    ) -> Result<()> {
+        let pipeline = &self.queue.pipeline;
+        let settings = &pipeline[stage];
+        item.wrote_nothing = files.is_empty() && pipeline.uses_outputs_of(settings);
+        item.routed.clear();
+        let may_drop_files = pipeline
+            .after(stage)
+            .any(|(_, next)| next.follows(settings) && !next.stores_inputs());
+        if may_drop_files
+            && files
+                .iter()
+                .all(|file| matches!(file.content, Content::Path(_)))
+        {
+            item.routed.clone_from(&files);
+        }
+
+        self.queue.routing.begin();
         for follower in self.followers(stage, &mut item, files) {
             self.deliver(follower.stage, follower.item)?;
         }

@@ -121,6 +121,8 @@ impl Transaction<'_> {
         self.forget_unrouted(&item);
         item.unrouted.clear();
         item.outputs.clear();
+        item.routed.clear();
+        item.wrote_nothing = false;
         item.usage = None;
         item.took_ms = 0;
         item.failures = 0;
@@ -412,8 +414,7 @@ impl Transaction<'_> {
                 files: group.passed_files.clone(),
             }));
         }
-        let stage = &self.queue.pipeline[id.stage];
-        let result = self.item(&below(&id.scope, &stage.name))?;
+        let result = self.item(&below(&id.scope, self.stage_name(id.stage)))?;
         Ok(result
             .filter(|result| !result.parts.is_empty() || result.files.is_empty())
             .map(Passed::from))
@@ -441,7 +442,7 @@ impl Transaction<'_> {
     }
 
     pub(super) fn round_id(&self, id: &GroupId, round: u64) -> ItemId {
-        let stage = &self.queue.pipeline[id.stage].name;
+        let stage = self.stage_name(id.stage);
         below(&id.scope, &format!("{stage}:{round}"))
     }
 

@@ -10,17 +10,25 @@ use anyhow::Result;
 
 use super::cache::{Contribution, PartCache};
 use super::gather::GroupId;
-use super::report::prefix_below;
-use super::{Item, Part, State, Transaction, key};
-use crate::id::StageName;
-use crate::pipeline::{Kind, OnDead, Pipeline, Scope, StagePosition};
+use super::report::{below, prefix_below, whole};
+use super::reroute::Traces;
+use super::{File, Item, Part, State, Transaction, key};
+use crate::id::{RunName, StageName};
+use crate::pipeline::{OnDead, Pipeline, Scope, StagePosition};
 
-/// An item whose stage has not changed.
+/// An item whose command has not changed.
 pub(super) struct Reusable {
     pub(super) stage: StagePosition,
     pub(super) item: Item,
-    /// The outputs that later stages have received.
-    pub(super) deliveries: Vec<Contribution>,
+    pub(super) outputs: Outputs,
+}
+
+/// How the outputs of a reusable item reach the later stages.
+pub(super) enum Outputs {
+    /// The routes are the same, so these deliveries are repeated.
+    Delivered(Vec<Contribution>),
+    /// These outputs are routed anew.
+    Recovered(Vec<File>),
 }
 
 /// What the stages have received from one input.
@@ -47,6 +55,7 @@ impl Transaction<'_> {
         root: &Item,
         family: &[Item],
         forced: &[StagePosition],
+        restores_published: bool,
         cache: &mut PartCache,
     ) -> Result<Vec<Reusable>> {
         let Received {
@@ -65,12 +74,18 @@ impl Transaction<'_> {
                 || routes.iter().any(|route| unknown.contains(&route.end))
                 || (item.partial && unknown.contains(&stage));
             let is_done = item.state == State::Done;
+            let prefix = prefix_below(&item.id);
+            let mut deliveries = by_sender.remove(&prefix).unwrap_or_default();
             if (is_done && has_lost_outputs) || !self.is_current(stage, item)? {
+                let traces = Traces {
+                    deliveries: &deliveries,
+                    expired: &unknown,
+                    restores_published,
+                };
+                reusable.extend(self.with_recovered_outputs(stage, item.clone(), &traces)?);
                 continue;
             }
 
-            let prefix = prefix_below(&item.id);
-            let mut deliveries = by_sender.remove(&prefix).unwrap_or_default();
             deliveries.retain(|it| {
                 is_done
                     && (item.partial || routes.iter().any(|route| route.has_led_to(it, &prefix)))
@@ -78,11 +93,58 @@ impl Transaction<'_> {
             reusable.push(Reusable {
                 stage,
                 item: item.clone(),
-                deliveries,
+                outputs: Outputs::Delivered(deliveries),
             });
         }
         reusable.sort_by_key(|it| (it.item.changed_at, it.item.number));
         Ok(reusable)
+    }
+
+    /// The reusable items of a submission's `reduce`, and those that came from it, in the order of their stages.
+    pub(super) fn reusable_results(
+        &mut self,
+        run: &RunName,
+        reduce: &StageName,
+    ) -> Result<Vec<Reusable>> {
+        let root = Item {
+            id: below(run, reduce),
+            ..whole(run)
+        };
+        let family = self.family(&root.id)?;
+        let received = self.received(&root, &family, &mut PartCache::default())?;
+        let mut by_sender = by_sender(&family, received.deliveries);
+
+        let mut reusable = Vec::new();
+        for item in family {
+            let Some(stage) = self.stage_of(&item) else {
+                continue;
+            };
+            let traces = Traces {
+                deliveries: &by_sender
+                    .remove(&prefix_below(&item.id))
+                    .unwrap_or_default(),
+                expired: &received.unknown,
+                restores_published: true,
+            };
+            reusable.extend(self.with_recovered_outputs(stage, item, &traces)?);
+        }
+        Ok(reusable)
+    }
+
+    fn with_recovered_outputs(
+        &self,
+        stage: StagePosition,
+        item: Item,
+        traces: &Traces<'_>,
+    ) -> Result<Option<Reusable>> {
+        let outputs = self
+            .valid_outputs(stage, &item, traces)?
+            .map(Outputs::Recovered);
+        Ok(outputs.map(|outputs| Reusable {
+            stage,
+            item,
+            outputs,
+        }))
     }
 
     /// Whether the state of an item is one that the current command and routes of its stage would lead to.
@@ -111,7 +173,7 @@ impl Transaction<'_> {
         for item in family {
             let is_result_of_join = !item.parts.is_empty()
                 || scope_in(item.created_in, &item.stage) == Some(Scope::Root);
-            if let Some(stage) = self.stage_of(item).filter(|_| !is_result_of_join) {
+            if let Some(stage) = self.position_of(item).filter(|_| !is_result_of_join) {
                 let part = Part {
                     id: item.id.clone(),
                     place: item.place.clone(),
@@ -124,7 +186,7 @@ impl Transaction<'_> {
             }
         }
 
-        for stage in self.queue.pipeline.positions() {
+        for stage in self.queue.stages.positions() {
             let group_of = |scope: &str| GroupId {
                 stage,
                 scope: scope.to_owned(),
@@ -200,7 +262,7 @@ impl Route {
                 suffix: String::new(),
                 end: at,
             });
-            if !matches!(taker.kind, Kind::Run | Kind::Gather { .. }) {
+            if !taker.stores_inputs() {
                 routes.extend(Route::all_from(pipeline, at).into_iter().map(|rest| Route {
                     taker: taker.name.clone(),
                     suffix: format!(">{}{}", rest.taker, rest.suffix),

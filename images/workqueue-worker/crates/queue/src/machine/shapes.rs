@@ -64,8 +64,12 @@ impl Shapes {
         self.all.len() > 1
     }
 
+    pub(super) fn get(&self, shape: ShapeId) -> Option<&Shape> {
+        self.all.get(shape.0 as usize)
+    }
+
     pub(super) fn stage(&self, shape: ShapeId, name: &StageName) -> Option<&StageShape> {
-        self.all.get(shape.0 as usize)?.get(name)
+        self.get(shape)?.get(name)
     }
 
     /// Whether a stage is both in `shape` and in the current one, with the same property.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::cache::PartCache;
+use super::inheritance::Inheritance;
 use super::{Again, Item, State, Transaction, Version, key};
 use crate::id::{ItemId, RunName};
 use crate::item::Origin;
@@ -21,6 +22,7 @@ pub(super) struct Call {
     pub(super) is_open: bool,
     sequence: Option<u64>,
     pub(super) parts: PartCache,
+    pub(super) inheritance: Inheritance,
     /// The submissions whose `reduce` results were checked.
     pub(super) refreshed_runs: BTreeSet<RunName>,
     /// The submissions whose `reduce` results were restarted for `again_from`.
@@ -76,6 +78,7 @@ impl Transaction<'_> {
                 run.submitted += 1;
             }
             if !self.adopt_family(&root, item, &mut call.parts)? {
+                call.inheritance = Inheritance::default();
                 self.remove_family(&root.id, &call.run)?;
                 return self.enter_all(&Item {
                     files: root.files,
@@ -99,12 +102,13 @@ impl Transaction<'_> {
             }
             items.extend(self.brief_results_of_run(name)?);
         }
-        self.refresh(items, item.origin.as_ref(), renews)
+        self.refresh(call, items, item.origin.as_ref(), renews)
     }
 
     /// Starts the items again whose results do not count, and ranks all of them as the latest version.
     fn refresh(
         &mut self,
+        call: &mut Call,
         mut items: Vec<Item>,
         origin: Option<&Origin>,
         renews: bool,
@@ -126,6 +130,7 @@ impl Transaction<'_> {
         }
 
         for item in stale {
+            call.inheritance = Inheritance::default();
             if item.state == State::Leased {
                 self.revoke(&item.id, Duration::ZERO)?;
             } else if self.why_not_renewable(item)?.is_some() {

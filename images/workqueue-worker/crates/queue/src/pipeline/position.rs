@@ -49,7 +49,7 @@ impl Pipeline {
     }
 
     /// The stages after a position.
-    pub(super) fn after(&self, at: StagePosition) -> impl Iterator<Item = (StagePosition, &Stage)> {
+    pub(crate) fn after(&self, at: StagePosition) -> impl Iterator<Item = (StagePosition, &Stage)> {
         self.iter().skip(at.0 + 1)
     }
 }

@@ -36,6 +36,15 @@ impl Pipeline {
         }
         versions
     }
+
+    /// For each stage, a hash of its command alone.
+    pub(crate) fn command_versions(&self) -> Vec<u64> {
+        let settings = self
+            .stages
+            .iter()
+            .map(|stage| stage.run.as_ref().map(result_settings));
+        settings.map(|it| hash(&json!(it).to_string())).collect()
+    }
 }
 
 /// Whether the stage gives its files to the next stages without running a command.

@@ -99,6 +99,7 @@ impl Project {
                 series: "all".to_owned(),
                 joins,
                 renews: true,
+                inherits: true,
                 ..Version::default()
             };
             let item = Submitted {
@@ -233,17 +234,27 @@ fn report() -> Vec<Stage> {
 #[test]
 fn an_edit_runs_only_the_stages_that_it_affects() {
     type Edit = fn(&mut Vec<Stage>);
-    let cases: [(Edit, &[&str]); 7] = [
+    let cases: [(Edit, &[&str]); 11] = [
         (|it| it[0].lease_ms = 5000, &[]),
         (|it| it[3] = reduce("total", &["count"], OnDead::Skip), &[]),
         (|it| drop(it.remove(1)), &[]),
-        (|it| it[1] = step("backup", &[]), &["backup", "total"]),
+        (|it| it[1] = step("backup", &[]), &["backup"]),
         (|it| it[3].kind = Kind::Run, &["total"]),
         (
             |it| it[2] = reduce("count", &["ocr"], OnDead::Wait),
             &["count", "total"],
         ),
-        (|it| it.push(step("mail", &["total"])), &["mail", "total"]),
+        (|it| it.push(step("mail", &["total"])), &["mail"]),
+        (|it| it.push(step("index", &["ocr"])), &["index"]),
+        (|it| it.push(step("plot", &["count"])), &["plot"]),
+        (|it| it[3].name = "sum".into(), &["sum"]),
+        (
+            |it| {
+                it[2] = step("count", &["spell"]);
+                it.insert(2, step("spell", &["ocr"]));
+            },
+            &["count", "spell", "total"],
+        ),
     ];
     for (edit, expected) in cases {
         let mut stages = report();
