@@ -279,7 +279,7 @@ fn explain_known(call: &Call, inputs: &[Input]) {
     let finished = files.filter(|file| file.has_ended).count() as u64;
     if failed > 0 {
         explain(&format!(
-            "dead-lettered earlier: {}; `logs` shows why. To retry, use `requeue` or add --again",
+            "dead-lettered earlier: {}; `logs` shows why. To retry, use `requeue`",
             count(failed, "file")
         ));
     } else if outdated > 0 {

@@ -29,6 +29,8 @@ pub(super) struct Input {
     pub(super) id: ItemId,
     /// Hash of the absolute path or the URL of the file, object or table.
     pub(super) source: u64,
+    /// Hash that exactly the versions of this input share. It covers the path, the name and `--meta`.
+    pub(super) identity: u64,
     pub(super) meta: Meta,
 }
 
@@ -122,6 +124,7 @@ impl Input {
             name,
             size: status.size,
             source: hash(&source),
+            identity: 0,
         })
     }
 

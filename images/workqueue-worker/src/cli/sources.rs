@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use object_store::ObjectMeta;
-use queue::Meta;
 use queue::name::{encoded, hash};
+use queue::{Meta, meta_variant};
 
 use super::inputs::{Input, Inputs, Origin, read_inputs};
 use crate::config::SubmitArgs;
@@ -45,15 +45,18 @@ pub(super) async fn find(args: &SubmitArgs, excluded: &[PathBuf]) -> Result<Inpu
     Ok(inputs)
 }
 
-/// Adds the values of `--meta` to all items.
+/// Adds the values of `--meta` to all items, which completes their identities.
 pub(super) fn add_flag_meta(args: &SubmitArgs, inputs: &mut [Input]) -> Result<()> {
     let meta = flag_meta(args);
-    inputs
-        .iter_mut()
-        .try_for_each(|input| add_meta(input, &meta))
+    let variant = meta_variant(&meta);
+    for input in inputs {
+        input.identity = hash(&format!("{} {variant} {}", input.source, input.name));
+        add_meta(input, &meta)?;
+    }
+    Ok(())
 }
 
-fn flag_meta(args: &SubmitArgs) -> Meta {
+pub(super) fn flag_meta(args: &SubmitArgs) -> Meta {
     args.inputs
         .meta
         .iter()
@@ -142,6 +145,7 @@ fn input_of_row(row: Row) -> Input {
         name: row.name.clone(),
         size: row.text.len() as u64,
         source: hash(&row.table.source),
+        identity: 0,
         meta: row.meta(),
         origin: Origin::Row(Box::new(row)),
     }
@@ -156,6 +160,7 @@ fn input_of_object(bucket: &Arc<Bucket>, name: &str, object: ObjectMeta) -> Inpu
         name,
         size: object.size,
         source: hash(&source),
+        identity: 0,
         origin: Origin::Object(Arc::clone(bucket), Box::new(object)),
         meta: Meta::new(),
     }

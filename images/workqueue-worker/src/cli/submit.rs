@@ -36,6 +36,8 @@ pub(super) struct SendOptions {
     pub(super) stays_open: bool,
     /// Which results of files that the queue knows are made again.
     pub(super) again: Option<Again>,
+    /// The call reruns every stage, so the results for other versions of its inputs are void too.
+    pub(super) voids_all: bool,
     /// The queue remembers the files even after it has removed their items.
     pub(super) remember: bool,
     /// The queue has the contents already.
@@ -117,7 +119,16 @@ impl Submitter {
             }
         });
         let (receipt, unlisted) = self
-            .send_all(run, files, &known_runs, SendOptions { again, ..options })
+            .send_all(
+                run,
+                files,
+                &known_runs,
+                SendOptions {
+                    again,
+                    voids_all: again == Some(Again::All),
+                    ..options
+                },
+            )
             .await?;
         let Receipt { run, new, known } = receipt;
         if self.queue.policy.shows_submissions() {
@@ -315,6 +326,11 @@ impl Submitter {
 
         // The ids of `make` cover the content already.
         let has_fingerprints = options.tracks_outputs && !self.queue.policy.has_portable_ids();
+        let mut voids = Vec::from_iter(self.args.from.clone());
+        if options.voids_all && options.replaces() {
+            let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
+            voids.extend(pipeline.entries().map(|at| pipeline[at].name.clone()));
+        }
         let mut items = Vec::new();
         for (input, content) in part.iter().zip(contents) {
             let file = File {
@@ -337,7 +353,9 @@ impl Submitter {
                 } else {
                     String::new()
                 },
-                version: options.versioning.map(|it| it.version_of(input)),
+                version: options
+                    .versioning
+                    .map(|it| it.version_of(input, &self.args, &voids)),
                 ..Submitted::default()
             });
         }

@@ -6,10 +6,15 @@ use std::path::{PathBuf, absolute};
 use anyhow::Result;
 use queue::name::hash;
 use queue::pipeline::Stage;
-use queue::{IDS_MAX, ItemId, Known, KnownItem, Run, RunName, StageName, Staleness, Version, ask};
+use queue::{
+    IDS_MAX, ItemId, Known, KnownItem, Run, RunName, StageName, Staleness, Version, ask,
+    meta_variant,
+};
 
 use super::Submitter;
 use super::inputs::{Input, Origin};
+use super::sources::flag_meta;
+use crate::config::SubmitArgs;
 use crate::frozen;
 use crate::protocol::reply::unless_refused;
 use crate::rerun::fingerprint::Fingerprint;
@@ -52,8 +57,8 @@ pub(super) struct Versioning {
     pub(super) renews: bool,
     /// Identifies the calls that repeat each other. `None` if the queue is too old for that.
     series: Option<u64>,
-    /// Whether a `reduce` may keep its earlier result. A command can depend on the name that `--run` gives.
-    inherits: bool,
+    /// Whether the queue accepts all members of a [`Version`].
+    is_complete: bool,
 }
 
 impl KnownRun {
@@ -187,25 +192,43 @@ impl Submitter {
             replaces,
             joins,
             renews: replaces && self.args.wait,
-            inherits: known.tracks_files && self.args.run.is_none(),
+            is_complete: known.tracks_files,
             series: (known.tracks_outputs && !is_watching).then(|| self.series()),
         }))
     }
 }
 
 impl Versioning {
-    pub(super) fn version_of(self, input: &Input) -> Version {
-        Version {
+    /// `voids` has the stages from which the call reruns current results.
+    pub(super) fn version_of(
+        self,
+        input: &Input,
+        args: &SubmitArgs,
+        voids: &[StageName],
+    ) -> Version {
+        let mut version = Version {
             source: format!("{:016x}", input.source),
             // Only the command knows its output paths, so the queue orders the versions when they are published.
             slot: String::new(),
             joins: self.joins,
             renews: self.renews,
-            inherits: self.inherits,
             series: self
                 .series
                 .map_or_else(String::new, |it| format!("{it:016x}")),
+            ..Version::default()
+        };
+        if self.is_complete && self.replaces {
+            // A command can depend on the name that `--run` gives.
+            version.inherits = args.run.is_none();
+            // The columns are the content of a row.
+            version.variant =
+                matches!(input.origin, Origin::Row(_)).then(|| meta_variant(&flag_meta(args)));
+            if self.renews || !voids.is_empty() {
+                version.input = format!("{:016x}", input.identity);
+                version.voids = voids.to_vec();
+            }
         }
+        version
     }
 
     /// Whether an earlier submission has exactly these files, and its `reduce` results still count.

@@ -167,6 +167,7 @@ pub(crate) fn may_be_repeated(request: &Request) -> bool {
             | Request::Cancel(_)
             | Request::Forget(_)
             | Request::ForgetReplaced(_)
+            | Request::ForgetInputs(_)
             | Request::Collect
     )
 }

@@ -168,7 +168,7 @@ fn run(stage: &Field<'_>, command: Vec<String>, mode: Mode) -> Result<Run, Confi
         bucket: bucket.flatten(),
         replace: keys.replace,
         keep_log: keys.logs.0,
-        inputs: None,
+        ..Run::default()
     })
 }
 

@@ -13,9 +13,9 @@ use command_quoting::NameInProgram;
 use queue::name::{decoded_path, encoded_path, hash};
 use queue::{Content, File, Item, ItemId, Meta, Submitted, Version};
 
-use super::Each;
 use super::results::{self, NamedOutputs};
 use super::rows::NOTHING;
+use super::{Each, STAGE};
 use crate::inputs::rows::{Row, check_columns};
 use crate::inputs::walk::{self, FileStatus, FoundFile, Skipped, walk};
 use crate::rerun::fingerprint::{FileContent, Fingerprint};
@@ -169,6 +169,12 @@ impl Each {
 
     pub(crate) fn submitted(&self, planned: &Planned) -> Submitted {
         let mut submitted = self.without_fingerprint(planned);
+        let input = hash(&format!("{} {}", self.command_in_ids, self.name(planned)));
+        submitted.version = Some(Version {
+            input: format!("{input:016x}"),
+            voids: Vec::from_iter(self.again.then(|| STAGE.into())),
+            ..Version::default()
+        });
         if let Input::File { content, .. } = &planned.input {
             submitted.fingerprint = content.fingerprint(&self.path(planned));
         }
@@ -196,7 +202,6 @@ impl Each {
                 ..File::default()
             }],
             meta,
-            version: Some(Version::default()),
             ..Submitted::default()
         }
     }

@@ -28,7 +28,11 @@ impl Obsolete {
         };
         let query = |ids: &[&ItemId], current| {
             let ids = ids.iter().copied().cloned().collect();
-            ask::Published(PublishedQuery { ids, current })
+            ask::Published(PublishedQuery {
+                ids,
+                current,
+                ..PublishedQuery::default()
+            })
         };
 
         let mut files = BTreeMap::new();

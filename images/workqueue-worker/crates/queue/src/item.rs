@@ -290,6 +290,9 @@ pub struct Origin {
     pub source: String,
     /// A later submission has a higher number.
     pub sequence: u64,
+    /// The `variant` of the item's version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub variant: Option<String>,
 }
 
 /// Part of a `join` or `reduce`: the files that one item has contributed.

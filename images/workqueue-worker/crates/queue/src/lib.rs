@@ -29,8 +29,8 @@ pub use list::{Element, List};
 pub use machine::{
     Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Counters,
     Events, Held, IDS_MAX, IMPORT_UNFINISHED, Known, KnownItem, Leftover, Leftovers, NamedRun,
-    Outcome, Page, Pause, PlannedOutput, Published, PublishedFile, PublishedQuery, Queue, Receipt,
-    Reply, Report, Request, RunList, SUMMARY_KEY, Scale, ScaleQuery, StageStatus, StaleResult,
-    Staleness, Status, Submission, Submitted, Timing, TransactionResult, UNBLOCK, UnusedEdit,
-    Version, ask, has_had_items, is_item,
+    Outcome, OutputPath, Overwrite, Page, Pause, PlannedOutput, Published, PublishedFile,
+    PublishedQuery, Queue, Receipt, Reply, Report, Request, RunList, SUMMARY_KEY, Scale,
+    ScaleQuery, StageStatus, StaleResult, Staleness, Status, Submission, Submitted, Timing,
+    TransactionResult, UNBLOCK, UnusedEdit, Version, ask, has_had_items, is_item, meta_variant,
 };

@@ -32,6 +32,7 @@ mod leases;
 mod message;
 mod old_versions;
 mod order;
+mod output_paths;
 mod publications;
 mod recount;
 mod remembered;
@@ -48,6 +49,7 @@ mod stage_table;
 mod status;
 mod summary;
 mod versions;
+mod voids;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,14 +60,15 @@ use serde::de::DeserializeOwned;
 use timestamps::WallMs;
 
 pub use ask::Request;
+pub use earlier_outputs::meta_variant;
 pub use key::{SUMMARY_KEY, is_item};
 pub use known::IDS_MAX;
 pub use message::{
     Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Events,
-    Held, Known, KnownItem, Leftover, Leftovers, NamedRun, Outcome, Page, Pause, PlannedOutput,
-    Published, PublishedFile, PublishedQuery, Receipt, Reply, Report, RunList, Scale, ScaleQuery,
-    StageStatus, StaleResult, Staleness, Status, Submission, Submitted, UNBLOCK, UnusedEdit,
-    Version,
+    Held, Known, KnownItem, Leftover, Leftovers, NamedRun, Outcome, OutputPath, Overwrite, Page,
+    Pause, PlannedOutput, Published, PublishedFile, PublishedQuery, Receipt, Reply, Report,
+    RunList, Scale, ScaleQuery, StageStatus, StaleResult, Staleness, Status, Submission, Submitted,
+    UNBLOCK, UnusedEdit, Version,
 };
 
 use self::changed_runs::ChangedRuns;
@@ -171,7 +174,9 @@ impl Queue {
         let shapes = shapes::Shapes::read(records, &pipeline, summary.shape())?;
         let previous_shape = summary.shape().and_then(|id| shapes.get(id));
         let history = history::History::read(records, &pipeline, previous_shape)?;
-        let stages = StageTable::new(&pipeline, |name| summary.number_of(name))?;
+        let stages = StageTable::new(&pipeline, history.versions(&pipeline), |name| {
+            summary.number_of(name)
+        })?;
         let mut queue = Self {
             shapes,
             history,
@@ -374,6 +379,12 @@ impl Queue {
             }
             Request::Forget(retention) => transaction.forget_old(retention),
             Request::ForgetReplaced(retention) => transaction.forget_replaced(retention),
+Request::ForgetInputs(ids) => transaction.forget_inputs(&ids),
+Request::SetDeps(digests) => {
+    self.history.set_deps(&self.pipeline, digests);
+    self.stages.set_versions(self.history.versions(&self.pipeline));
+    Ok(Reply::Changed(Changed::default()))
+}
             Request::Blobs => transaction.blobs().map(Reply::Blobs),
             // The server handles these, because it has the blobs and knows the time of retention. They only come here
             // if a server that was passing them on has taken the queue over meanwhile.

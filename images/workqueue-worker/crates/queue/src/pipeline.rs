@@ -188,7 +188,40 @@ pub struct Run {
     /// this member fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bucket: Option<Bucket>,
+    /// Further files on which the results depend.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deps: Vec<Dep>,
+    /// Whether collected files keep their relative names. Otherwise they are numbered.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_names: bool,
+    /// Limits `replace` where `make` has set it. The worker of `make` is in the same process.
+    #[serde(skip)]
+    pub spares: Spared,
 }
+
+/// The existing files that a stage must not overwrite despite `replace`.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Spared {
+    /// The configuration file has `replace: true`.
+    #[default]
+    Nothing,
+    /// The configuration file lacks the key.
+    Inputs,
+    /// The configuration file has `replace: false`.
+    Everything,
+}
+
+/// A file, a directory or a glob on which the results of a stage depend.
+#[derive(Clone, Debug, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
+pub struct Dep {
+    /// Encoded path of the directory at which the pattern starts.
+    pub base: String,
+    /// Encoded path or glob.
+    pub pattern: String,
+}
+
+/// For each stage with `deps`: a hash of the names and the content of these files.
+pub type DepDigests = BTreeMap<StageName, u64>;
 
 /// A place in an object store to which a stage publishes its outputs.
 #[derive(Clone, Debug, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
@@ -305,6 +338,15 @@ impl Pipeline {
     pub fn uses_outputs_of(&self, stage: &Stage) -> bool {
         stage.run.as_ref().is_some_and(|run| run.publish.is_some())
             || self.stages.iter().any(|it| it.follows(stage))
+    }
+
+    /// Whether any stage has `deps`.
+    #[must_use]
+    pub fn has_deps(&self) -> bool {
+        self.stages
+            .iter()
+            .flat_map(|stage| &stage.run)
+            .any(|run| !run.deps.is_empty())
     }
 
     /// The stages that get submitted files.

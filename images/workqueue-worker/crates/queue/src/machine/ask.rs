@@ -92,6 +92,10 @@ requests! {
     Forget(retention: Duration) -> Changed;
     /// Removes only those items that later calls have replaced, and that ended longer ago than this.
     ForgetReplaced(retention: Duration) -> Changed;
+    /// Removes the submitted items with these ids, and their results.
+    ForgetInputs(ids: Vec<ItemId>) -> Changed;
+    /// Tells the queue the content of the stages' `deps`. Results for other content are outdated.
+    SetDeps(digests: crate::pipeline::DepDigests) -> Changed;
     /// Returns the keys of all blobs that an item needs.
     Blobs -> BTreeSet<String>;
     /// Removes expired items, and the blobs that no item needs. The server does this with [`Forget`] and [`Blobs`].

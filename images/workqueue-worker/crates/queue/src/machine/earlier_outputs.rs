@@ -1,6 +1,6 @@
 //! Records which files each input has published, to find those that its current version does not write any more.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,8 @@ use super::{
     write,
 };
 use crate::id::{ItemId, RunName};
+use crate::item::Meta;
+use crate::name::hash;
 
 /// The last publication of a file by any version of one input, or by any `reduce` of one series.
 #[derive(Deserialize, Serialize)]
@@ -22,6 +24,9 @@ struct Output {
     /// The submission, if the file follows from its `reduce`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     run: Option<RunName>,
+    /// The variant of the input. `None` if it is unknown, as in the records of 5867c7e4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    variant: Option<String>,
 }
 
 impl Transaction<'_> {
@@ -39,6 +44,12 @@ impl Transaction<'_> {
         let Some(owner) = owner.filter(|_| self.may_prune(directory)) else {
             return Ok(());
         };
+        // Commands can add metadata, so that of the submitted item counts.
+        let variant = if run.is_some() || item.meta.is_empty() || item.id == item.root {
+            Some(variant_of(item))
+        } else {
+            self.item(&item.root)?.as_ref().map(variant_of)
+        };
         for file in files {
             let last = self.last_announcement(directory, &file.name)?;
             let output = Output {
@@ -48,9 +59,11 @@ impl Transaction<'_> {
                     size: file.size,
                     digest: last.map(|it| it.digest).unwrap_or_default(),
                     at: self.now,
+                    ..PublishedFile::default()
                 },
                 item: item.id.clone(),
                 run: run.clone(),
+                variant: variant.clone(),
             };
             write(
                 self.records,
@@ -62,13 +75,13 @@ impl Transaction<'_> {
     }
 
     pub(super) fn published(&mut self, query: &PublishedQuery) -> Result<Reply> {
-        let count = query.ids.len();
+        let count = query.ids.len().max(query.files.len());
         if count > IDS_MAX {
             return Ok(Reply::Refused(format!(
                 "expected at most {IDS_MAX} ids, not {count}"
             )));
         }
-        let mut published = Vec::new();
+        let mut published = self.recorded_files(query)?;
         let mut runs = BTreeSet::new();
         for id in &query.ids {
             let Some(root) = self.item(id)? else { continue };
@@ -76,7 +89,9 @@ impl Transaction<'_> {
             if query.current {
                 published.extend(self.current_outputs(&family));
             } else if self.stages_to_feed(&root, &family).is_empty() {
-                published.extend(self.earlier_outputs(&input_of(&root), &root.run, &family)?);
+                for output in self.earlier_outputs(&input_of(&root), &root.run, &family, query)? {
+                    published.extend(self.of_same_variant(output, &root)?);
+                }
             } else {
                 continue;
             }
@@ -90,10 +105,17 @@ impl Transaction<'_> {
             });
             if query.current {
                 published.extend(self.current_outputs(&results));
-            } else if let Some(series) = self.series_of(&name)?.filter(|_| has_succeeded)
+            } else if let Some(series) = self
+                .series_of(&name)?
+                .filter(|_| has_succeeded || query.pending)
                 && self.expired_reduces(&name, &results)?.is_empty()
             {
-                published.extend(self.earlier_outputs(&series, &name, &results)?);
+                for Output { mut file, .. } in
+                    self.earlier_outputs(&series, &name, &results, query)?
+                {
+                    file.pending |= !has_succeeded;
+                    published.push(file);
+                }
             }
         }
         Ok(Reply::Published(Published { published }))
@@ -119,7 +141,8 @@ impl Transaction<'_> {
         owner: &str,
         run: &RunName,
         items: &[Item],
-    ) -> Result<Vec<PublishedFile>> {
+        query: &PublishedQuery,
+    ) -> Result<Vec<Output>> {
         // Items that ended after one that should have expired may be gone, although their files are current.
         let expired_before = self.queue.summary.expired_before();
         let is_complete = |it: &Item| {
@@ -128,7 +151,8 @@ impl Transaction<'_> {
                 && !self.is_outdated(it)
                 && (it.publication > 0 || self.directory_of(it).is_none())
         };
-        if !items.iter().all(is_complete) {
+        let is_pending = !items.iter().all(is_complete);
+        if is_pending && !query.pending {
             return Ok(Vec::new());
         }
         let current: BTreeSet<_> = (self.current_outputs(items).iter())
@@ -141,19 +165,63 @@ impl Transaction<'_> {
             if current.contains(&key) {
                 continue;
             }
-            let output: Output = serde_json::from_slice(&record)?;
+            let mut output: Output = serde_json::from_slice(&record)?;
             let last = self.last_announcement(&output.file.directory, &output.file.name)?;
             let is_own = last.is_none_or(|last| last.item == output.item);
             // The result for entirely different inputs is no earlier version of this one.
-            let is_related = match output.run.filter(|other| other != run) {
-                Some(other) => self.run(&other)?.is_some_and(|it| it.overtaken),
+            let is_related = match output.run.as_ref().filter(|other| *other != run) {
+                Some(other) => self.run(other)?.is_some_and(|it| it.overtaken),
                 None => true,
             };
             if is_own && is_related && self.may_prune(&output.file.directory) {
-                files.push(output.file);
+                output.file.pending = is_pending;
+                files.push(output);
             }
         }
         Ok(files)
+    }
+
+    /// The file of an earlier output, if the records prove that it was written for the same variant as `root`.
+    fn of_same_variant(
+        &mut self,
+        mut output: Output,
+        root: &Item,
+    ) -> Result<Option<PublishedFile>> {
+        let written_for = match self.item(&output.item)? {
+            Some(writer) => writer.root,
+            // The ids of all versions have the same length, and the ids of their followers begin with them.
+            None => output
+                .item
+                .get(..root.id.len())
+                .unwrap_or(&output.item)
+                .into(),
+        };
+        let earlier = self.item(&written_for)?;
+        let series = match &earlier {
+            Some(earlier) => self
+                .run(&earlier.run)?
+                .map(|run| run.series.clone())
+                .unwrap_or_default(),
+            None => String::new(),
+        };
+
+        let variant = Some(variant_of(root));
+        if output.variant.is_none() {
+            let is_same_series =
+                !series.is_empty() && self.run(&root.run)?.is_some_and(|run| run.series == series);
+            if is_same_series || earlier.as_ref().map(variant_of) == variant {
+                // The proof must outlive the earlier item.
+                output.variant.clone_from(&variant);
+                let key = key::output(&input_of(root), &output.file.directory, &output.file.name);
+                write(self.records, &key, &output)?;
+            }
+        }
+        Ok((output.variant == variant).then(|| PublishedFile {
+            input: root.id.clone(),
+            written_for,
+            series,
+            ..output.file
+        }))
     }
 
     /// Whether the pipeline publishes to this directory, and the queue knows all files that it writes there.
@@ -187,4 +255,26 @@ impl Transaction<'_> {
 fn input_of(item: &Item) -> String {
     let source = item.origin.as_ref().map_or("", |origin| &origin.source);
     format!("{}\n{source}", name_of_root(&item.root))
+}
+
+/// Distinguishes the submitted items of one input that are meant to exist side by side.
+fn variant_of(root: &Item) -> String {
+    // `run --each` has no origins, and no metadata besides the columns of its rows.
+    let Some(origin) = &root.origin else {
+        return String::new();
+    };
+    match &origin.variant {
+        Some(variant) => variant.clone(),
+        None => meta_variant(&root.meta),
+    }
+}
+
+/// The default `variant` of an item with this metadata.
+#[must_use]
+pub fn meta_variant(meta: &Meta) -> String {
+    if meta.is_empty() {
+        return String::new();
+    }
+    let sorted = BTreeMap::from_iter(meta);
+    format!("{:016x}", hash(&serde_json::json!(sorted).to_string()))
 }

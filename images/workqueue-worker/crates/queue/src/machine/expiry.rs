@@ -37,6 +37,7 @@ impl Transaction<'_> {
         self.forget_orphaned_groups()?;
         self.forget_old_publications(before)?;
         self.forget_old_slots()?;
+        self.forget_old_paths(before)?;
         Ok(Reply::Changed(Changed {
             changed,
             next: None,

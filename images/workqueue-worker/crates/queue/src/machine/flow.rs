@@ -82,6 +82,8 @@ impl Transaction<'_> {
 
         let mut call = Call::new(&name, is_open != Some(false));
         (call.parts, call.inheritance) = self.queue.cache.take_parts(&name);
+        call.has_voids =
+            submission.items.iter().any(|it| it.version.is_some()) && self.has_voids()?;
         let mut receipt = Receipt {
             run: name.clone(),
             new: 0,
@@ -92,23 +94,14 @@ impl Transaction<'_> {
         let may_inherit = submission.items.iter().all(allows_inheritance);
         for mut submitted in submission.items {
             let again = submitted.again;
+            let rerun = self.rerun_for(&call, &submitted)?;
             let version = submitted.version.take();
-            let pipeline = &self.queue.pipeline;
-            let from = submitted
-                .again_from
-                .as_ref()
-                .and_then(|it| pipeline.position(it));
-            let rerun = Rerun {
-                joins: version.as_ref().is_some_and(|it| it.joins),
-                repeats: again.is_some() || from.is_some(),
-                restores_published: version.as_ref().is_some_and(|it| it.renews),
-                forced: from.map(|at| pipeline.stages_from(at)).unwrap_or_default(),
-            };
             let mut item = fresh(submitted, &name, self.now);
             if rerun.joins || rerun.repeats || version.as_ref().is_some_and(|it| it.renews) {
                 self.replay(&mut call, &item.id, &rerun)?;
             }
             if let Some(version) = &version {
+                self.record_voids(&call, &item.id, version)?;
                 self.make_current(&mut call, &mut item, version)?;
                 last = Item {
                     root: name.as_str().into(),
@@ -122,7 +115,7 @@ impl Transaction<'_> {
                 if let Some(again) = again {
                     self.make_again(&item.id, again)?;
                 }
-                if from.is_some() {
+                if !rerun.forced.is_empty() {
                     self.repeat_results_of_run(&mut call, &item.id, &rerun.forced)?;
                 }
             } else if item.remember && self.is_remembered(&item.id)? {
@@ -153,6 +146,25 @@ impl Transaction<'_> {
             self.inherit_results(&name, &call.inheritance)?;
         }
         Ok(Reply::Submitted(receipt))
+    }
+
+    fn rerun_for(&mut self, call: &Call, submitted: &Submitted) -> Result<Rerun> {
+        let pipeline = &self.queue.pipeline;
+        let from = submitted
+            .again_from
+            .as_ref()
+            .and_then(|it| pipeline.position(it));
+        let mut forced = from.map(|at| pipeline.stages_from(at)).unwrap_or_default();
+        let version = submitted.version.as_ref();
+        if let Some(version) = version {
+            forced.extend(self.voided_stages(call, &submitted.id, version)?);
+        }
+        Ok(Rerun {
+            joins: version.is_some_and(|it| it.joins),
+            repeats: submitted.again.is_some() || !forced.is_empty(),
+            restores_published: version.is_some_and(|it| it.renews),
+            forced,
+        })
     }
 
     fn update_fingerprint(&mut self, submitted: &Item) -> Result<()> {

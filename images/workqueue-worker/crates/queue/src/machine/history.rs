@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{key, read, write};
 use crate::id::StageName;
-use crate::pipeline::Pipeline;
 use crate::pipeline::shape::Shape;
+use crate::pipeline::{DepDigests, Pipeline};
 use crate::records::Records;
 
 #[derive(Default, Deserialize, Serialize)]
@@ -20,6 +20,8 @@ pub(super) struct History {
     commands: BTreeMap<String, u64>,
     /// For each `outflow` of a stage: who takes its outputs.
     takers: BTreeMap<String, Vec<Taker>>,
+    /// The content of the `deps`, as it was last read.
+    deps: DepDigests,
     #[serde(skip)]
     has_changed: bool,
 }
@@ -54,11 +56,27 @@ impl History {
         Ok(history)
     }
 
+    pub(super) fn set_deps(&mut self, pipeline: &Pipeline, deps: DepDigests) {
+        if self.deps != deps {
+            self.deps = deps;
+            self.has_changed = true;
+            self.add(pipeline);
+        }
+    }
+
+    /// The current version of each stage.
+    pub(super) fn versions(&self, pipeline: &Pipeline) -> Vec<String> {
+        pipeline.stage_versions_with(&self.deps)
+    }
+
     fn add(&mut self, pipeline: &Pipeline) {
         let entries = self.commands.len() + self.takers.len();
-        let versions = pipeline.stage_versions();
-        self.commands
-            .extend(versions.into_iter().zip(pipeline.command_versions()));
+        let versions = self.versions(pipeline);
+        self.commands.extend(
+            versions
+                .into_iter()
+                .zip(pipeline.command_versions(&self.deps)),
+        );
         for (name, shape) in pipeline.shape() {
             self.takers
                 .entry(shape.outflow)

@@ -65,6 +65,28 @@ pub(super) fn publication(directory: &str, name: &str) -> Vec<u8> {
     text(PUBLICATION, &format!("{directory}/{name}"))
 }
 
+/// Kind of the records of [`output_path`].
+pub(super) const OUTPUT_PATH: u8 = b'd';
+
+/// A path to which a stage has published. The record has the time from which its retention counts.
+pub(super) fn output_path(directory: &str, name: &str) -> Vec<u8> {
+    let directory = directory.trim_end_matches('/');
+    text(OUTPUT_PATH, &format!("{directory}/{name}"))
+}
+
+/// Kind of the records of [`voided_input`] and [`voided_series`].
+pub(super) const VOIDED: u8 = b'a';
+
+/// When the results for the other versions of an input became void.
+pub(super) fn voided_input(input: &str) -> Vec<u8> {
+    text(VOIDED, &format!("i{input}"))
+}
+
+/// When the results of a series of submissions became void.
+pub(super) fn voided_series(series: &str) -> Vec<u8> {
+    text(VOIDED, &format!("s{series}"))
+}
+
 /// Kind of the records of [`output`].
 pub(super) const OUTPUT: u8 = b'u';
 

@@ -35,9 +35,11 @@ impl Transaction<'_> {
                 let results = self.progress_of(&items, &missing)?;
                 run_results.insert(item.run.clone(), results);
             }
-            let results = &run_results[&item.run];
+            let results = run_results.entry(item.run.clone()).or_default();
             let family = self.family_of(id, Some(item.clone()))?;
             let mut own = self.progress_of(&family, &self.stages_to_feed(&item, &family))?;
+            own.without_outputs.append(&mut results.without_outputs);
+            own.overwrite = own.overwrite.or_else(|| results.overwrite.take());
             own.stale.extend_from_slice(&results.stale);
             own.stale
                 .sort_by_key(|it| (self.queue.pipeline.position(&it.stage), it.reason));
@@ -59,6 +61,7 @@ impl Transaction<'_> {
             tracks_versions: true,
             tracks_outputs: true,
             tracks_files: true,
+            reads_deps: false,
             unused_edit: None,
         }))
     }
@@ -76,6 +79,12 @@ impl Transaction<'_> {
             let is_replaced = self.is_replaced(item)?;
             known.outdated += u64::from(is_outdated);
             known.replaced += u64::from(is_replaced);
+            if is_replaced && known.overwrite.is_none() {
+                known.overwrite = self.overwrite_of(item)?;
+            }
+            if item.wrote_nothing {
+                known.without_outputs.push(item.id.clone());
+            }
 
             let reason = match item.state {
                 _ if self.stage_of(item).is_none() => continue,
@@ -163,7 +172,10 @@ impl Transaction<'_> {
         let Some(stage) = self.stage_of(item) else {
             return matches!(item.state, State::Dead | State::Cancelled);
         };
+        // The ids of `run --each` cover its command, so its version changes only when the output directory is moved.
+        let run = self.queue.pipeline[stage].run.as_ref();
         matches!(item.state, State::Done | State::Dead | State::Leased)
+            && run.is_none_or(|run| run.inputs.is_none())
             && !item.made_by.is_empty()
             && self.collector_of(item).is_none()
             && item.made_by != self.queue.stages.version(stage)

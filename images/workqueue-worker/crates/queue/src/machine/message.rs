@@ -16,7 +16,8 @@ pub use self::overview::{
     Cause, CauseList, NamedRun, RunList, Scale, StageStatus, Status, UNBLOCK,
 };
 pub use self::rerun::{
-    Published, PublishedFile, PublishedQuery, StaleResult, Staleness, UnusedEdit,
+    OutputPath, Overwrite, Published, PublishedFile, PublishedQuery, StaleResult, Staleness,
+    UnusedEdit,
 };
 use crate::id::{ItemId, RunName, StageName, WorkerName};
 use crate::item::{Epoch, Failure, File, Item, Meta, Run, Usage};
@@ -213,6 +214,9 @@ pub struct Known {
     /// Whether the queue accepts the members of a `version` after `series`, and `files` in `/v1/published`.
     #[serde(default)]
     pub tracks_files: bool,
+    /// In the response to a request without ids: whether the queue is still reading the files of `deps`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reads_deps: bool,
     /// In the response to a request without ids: an edit of the configuration file that is not in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unused_edit: Option<UnusedEdit>,
@@ -246,6 +250,12 @@ pub struct KnownItem {
     /// The stages that have no valid result, including `reduce` stages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stale: Vec<StaleResult>,
+    /// The items that have `wrote_nothing`. Those of a `reduce` appear once per response.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub without_outputs: Vec<ItemId>,
+    /// One of the results that count as `replaced`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overwrite: Option<Overwrite>,
     /// Warnings about the published results. Only the first item of a response has them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -336,6 +346,15 @@ pub struct Version {
     /// With `renews`: whether a `reduce` may keep the result of an earlier submission with the same inputs.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inherits: bool,
+    /// Items of different variants never make each other's outputs obsolete. The default is a hash of `meta`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub variant: Option<String>,
+    /// Identifies the input in all its versions, for `voids`. If empty, `voids` does not affect the item.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub input: String,
+    /// Stages whose programs have changed. Earlier items of this `input` or `series` rerun them if they are submitted again.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub voids: Vec<StageName>,
 }
 
 /// A file that a worker is about to publish.

@@ -32,14 +32,7 @@ type Runs = BTreeMap<RunName, Run>;
 impl Transaction<'_> {
     /// Removes replaced results of the submissions that ended longer than `retention` ago.
     pub(super) fn forget_replaced(&mut self, retention: Duration) -> Result<Reply> {
-        // Some changes of this transaction are only in memory.
-        self.queue.save(self.records)?;
-        let mut runs = Runs::new();
-        self.each(b'r', |_, key, value| {
-            let name = key::run_name(key);
-            runs.insert(name, serde_json::from_slice(value)?);
-            Ok(())
-        })?;
+        let runs = self.all_runs()?;
         let mut old_runs = runs.clone();
         old_runs.retain(|_, run| {
             let age = self.now.since(run.changed_at);
@@ -52,18 +45,52 @@ impl Transaction<'_> {
             for root in self.replaced_inputs(&runs, &old_runs)? {
                 changed += self.forget_scope(&root, &self.family(&root)?)?;
             }
-            for (run, ids) in self.reduces_without_inputs(&old_runs)? {
-                let items = ids
-                    .iter()
-                    .map(|id| self.indexed_item(id.as_bytes()))
-                    .collect::<Result<Vec<_>>>()?;
-                changed += self.forget_scope(&run, &items)?;
-            }
+            changed += self.forget_reduces_without_inputs(&old_runs)?;
         }
         Ok(Reply::Changed(Changed {
             changed,
             next: None,
         }))
+    }
+
+    /// Removes these inputs, and the results of the submissions that have no other input.
+    pub(super) fn forget_inputs(&mut self, ids: &[ItemId]) -> Result<Reply> {
+        self.queue.cache = ReduceCache::default();
+        let mut changed = 0;
+        for root in ids {
+            changed += self.forget_scope(root, &self.family(root)?)?;
+        }
+        let mut runs = self.all_runs()?;
+        runs.retain(|_, run| !run.open && run.left + run.dead == 0);
+        changed += self.forget_reduces_without_inputs(&runs)?;
+        Ok(Reply::Changed(Changed {
+            changed,
+            next: None,
+        }))
+    }
+
+    fn all_runs(&mut self) -> Result<Runs> {
+        // Some changes of this transaction are only in memory.
+        self.queue.save(self.records)?;
+        let mut runs = Runs::new();
+        self.each(b'r', |_, key, value| {
+            let name = key::run_name(key);
+            runs.insert(name, serde_json::from_slice(value)?);
+            Ok(())
+        })?;
+        Ok(runs)
+    }
+
+    fn forget_reduces_without_inputs(&mut self, runs: &Runs) -> Result<u64> {
+        let mut changed = 0;
+        for (run, ids) in self.reduces_without_inputs(runs)? {
+            let items = ids
+                .iter()
+                .map(|id| self.indexed_item(id.as_bytes()))
+                .collect::<Result<Vec<_>>>()?;
+            changed += self.forget_scope(&run, &items)?;
+        }
+        Ok(changed)
     }
 
     /// The ids of the inputs in `old_runs` of which a call with the same arguments has submitted another version since.

@@ -11,7 +11,9 @@ use timestamps::WallMs;
 
 use super::gather::name_of_root;
 use super::report::{below, prefix_below};
-use super::{File, Item, PlannedOutput, State, Transaction, key, read, write};
+use super::{
+    File, Item, OutputPath, Overwrite, PlannedOutput, State, Transaction, key, read, write,
+};
 use crate::id::ItemId;
 use crate::item::Origin;
 use crate::pipeline::Stage;
@@ -121,6 +123,7 @@ impl Transaction<'_> {
                     .origin
                     .map_or_else(|| item.run.to_string(), |it| it.source),
                 sequence: run.sequence,
+                variant: None,
             });
             rank.yields_to_any_source = run.overtaken || !has_its_reduce;
         }
@@ -145,7 +148,7 @@ impl Transaction<'_> {
         was_announced: bool,
     ) -> Result<()> {
         let Some(directory) = self.directory_of(item) else {
-            return Ok(());
+            return self.record_paths(item, files);
         };
         item.published = files.iter().map(|file| file.name.clone()).collect();
         if was_announced {
@@ -173,18 +176,34 @@ impl Transaction<'_> {
 
     /// Whether another item may have overwritten a file that this one has published.
     pub(super) fn is_replaced(&self, item: &Item) -> Result<bool> {
-        let is_done = item.state == State::Done;
-        let Some(directory) = self.directory_of(item).filter(|_| is_done) else {
+        if item.state != State::Done || self.directory_of(item).is_none() {
             return Ok(false);
+        }
+        Ok(self.overwrite_of(item)?.is_some()
+            || (item.publication == 0 && self.has_later_sibling(item)?))
+    }
+
+    /// The first published file of a finished item that has got other content since.
+    pub(super) fn overwrite_of(&self, item: &Item) -> Result<Option<Overwrite>> {
+        let Some(directory) = self.directory_of(item) else {
+            return Ok(None);
         };
         for name in item.published_names() {
             let last: Option<Publication> =
                 read(self.records, &key::publication(&directory, name))?;
-            if last.is_some_and(|last| last.changed > item.publication) {
-                return Ok(true);
+            if let Some(last) = last.filter(|last| last.changed > item.publication) {
+                let path = OutputPath {
+                    directory,
+                    name: name.clone(),
+                };
+                return Ok(Some(Overwrite {
+                    path,
+                    item: item.id.clone(),
+                    by: last.item,
+                }));
             }
         }
-        Ok(item.publication == 0 && self.has_later_sibling(item)?)
+        Ok(None)
     }
 
     /// Keeps versions before `origin` from overwriting the files of a finished item.
@@ -245,6 +264,7 @@ impl Transaction<'_> {
             }
         }
         self.forget_old_outputs(before)?;
+        self.forget_old_voids(before)?;
         self.remove_each(key::PUBLICATION, |_, value| {
             Ok(serde_json::from_slice::<Publication>(value)?.at < before)
         })

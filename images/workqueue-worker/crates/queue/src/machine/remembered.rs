@@ -10,9 +10,9 @@ use anyhow::Result;
 use super::{Item, KnownItem, Transaction, key};
 use crate::id::ItemId;
 
-const DAY: Duration = Duration::from_hours(24);
+pub(super) const DAY: Duration = Duration::from_hours(24);
 /// Ids are removed when no command has queried them for this time.
-const UNUSED_MAX: Duration = DAY.saturating_mul(90);
+pub(super) const UNUSED_MAX: Duration = DAY.saturating_mul(90);
 
 impl Transaction<'_> {
     /// Remembers an item that is being removed, if its submission wants it.

@@ -18,9 +18,10 @@ struct Row {
 impl StageTable {
     pub(super) fn new(
         pipeline: &Pipeline,
+        versions: Vec<String>,
         mut number_of: impl FnMut(&StageName) -> Result<StageNumber>,
     ) -> Result<Self> {
-        let derived = std::iter::zip(pipeline.gathers_after(), pipeline.stage_versions());
+        let derived = std::iter::zip(pipeline.gathers_after(), versions);
         let mut rows = Vec::new();
         for (stage, (gathers, version)) in pipeline.stages.iter().zip(derived) {
             rows.push(Row {
@@ -39,6 +40,12 @@ impl StageTable {
             gathers,
             version: String::new(),
         });
+    }
+
+    pub(super) fn set_versions(&mut self, versions: Vec<String>) {
+        for (row, version) in self.0.iter_mut().zip(versions) {
+            row.version = version;
+        }
     }
 
     pub(super) fn len(&self) -> usize {

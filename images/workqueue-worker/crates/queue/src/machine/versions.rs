@@ -22,6 +22,8 @@ pub(super) struct Call {
     pub(super) is_open: bool,
     sequence: Option<u64>,
     pub(super) parts: PartCache,
+    /// Whether any call has voided results.
+    pub(super) has_voids: bool,
     pub(super) inheritance: Inheritance,
     /// The submissions whose `reduce` results were checked.
     pub(super) refreshed_runs: BTreeSet<RunName>,
@@ -59,6 +61,7 @@ impl Transaction<'_> {
             item.origin = Some(Origin {
                 source: version.source.clone(),
                 sequence,
+                variant: version.variant.clone(),
             });
             self.overtake_source(&version.source, item)?;
         }

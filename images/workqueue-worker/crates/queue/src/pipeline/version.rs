@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Kind, Pipeline, Run, Stage};
+use super::{DepDigests, Kind, Pipeline, Stage};
 use crate::name::hash;
 
 impl Pipeline {
@@ -10,6 +10,11 @@ impl Pipeline {
     /// the stages to which the results go.
     #[must_use]
     pub fn stage_versions(&self) -> Vec<String> {
+        self.stage_versions_with(&DepDigests::new())
+    }
+
+    /// Does the same as [`Pipeline::stage_versions`], and covers the content of the `deps` too.
+    pub(crate) fn stage_versions_with(&self, deps: &DepDigests) -> Vec<String> {
         let mut routes: Vec<Value> = vec![Value::Null; self.stages.len()];
         let mut versions = vec![String::new(); self.stages.len()];
         let gathers = self.gathers_after();
@@ -26,7 +31,7 @@ impl Pipeline {
             if passes_on(stage) {
                 routes[at.index()] = json!([stage.kind, takers]);
             }
-            let command = stage.run.as_ref().map(result_settings);
+            let command = result_settings(stage, deps);
             let mut version = json!([command, routes[at.index()], takers]).to_string();
             // The stages before a `join` note the order of their files, so they must run again for another order.
             if self.needs_byte_order(at, &gathers[at.index()]) {
@@ -38,11 +43,8 @@ impl Pipeline {
     }
 
     /// For each stage, a hash of its command alone.
-    pub(crate) fn command_versions(&self) -> Vec<u64> {
-        let settings = self
-            .stages
-            .iter()
-            .map(|stage| stage.run.as_ref().map(result_settings));
+    pub(crate) fn command_versions(&self, deps: &DepDigests) -> Vec<u64> {
+        let settings = self.stages.iter().map(|stage| result_settings(stage, deps));
         settings.map(|it| hash(&json!(it).to_string())).collect()
     }
 }
@@ -53,14 +55,21 @@ fn passes_on(stage: &Stage) -> bool {
 }
 
 /// The settings of a command that can change its results. Limits and pauses are not among them.
-fn result_settings(run: &Run) -> Value {
-    json!([
+fn result_settings(stage: &Stage, deps: &DepDigests) -> Option<Value> {
+    let run = stage.run.as_ref()?;
+    let settings = json!([
         run.command,
         run.mode,
         run.stdin,
         run.stdout,
         run.exit_codes,
         run.env,
-        run.publish,
-    ])
+        run.publish
+    ]);
+    // A stage without these keys has the same version in all releases.
+    if run.deps.is_empty() && !run.keep_names {
+        return Some(settings);
+    }
+    let content = deps.get(&stage.name).filter(|_| !run.deps.is_empty());
+    Some(json!([settings, content, run.keep_names]))
 }

@@ -54,6 +54,35 @@ pub struct PublishedQuery {
     /// earlier versions of their inputs have published.
     #[serde(default)]
     pub current: bool,
+    /// Whether to list earlier files also for items that have not finished, and may write them again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pending: bool,
+    /// At most 1000 paths. The response has those that any stage has published, each with its last `digest`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<OutputPath>,
+    /// Whether the queue remembers the published ones among `files` for 90 days, regardless of its retention.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub remember: bool,
+}
+
+/// The path of a file in a `publish` directory.
+#[derive(Clone, Debug, Deserialize, Eq, Hash, JsonSchema, PartialEq, Serialize)]
+pub struct OutputPath {
+    /// Encoded path of the directory, as the pipeline has it.
+    pub directory: String,
+    /// Encoded path of the file in that directory.
+    pub name: String,
+}
+
+/// A file that two items have published with different content.
+#[derive(Clone, Debug, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Overwrite {
+    /// The file.
+    pub path: OutputPath,
+    /// The item whose output is lost.
+    pub item: ItemId,
+    /// The item that has published last.
+    pub by: ItemId,
 }
 
 /// Published files.
@@ -78,6 +107,18 @@ pub struct PublishedFile {
     #[serde(rename = "at_ms")]
     #[schemars(with = "u64")]
     pub at: WallMs,
+    /// The requested item for whose input the file is left over. Empty after a `reduce`.
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub input: ItemId,
+    /// The submitted item for which the file was written. Empty after a `reduce`.
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub written_for: ItemId,
+    /// The `series` of that item's submission, if the queue still has both.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub series: String,
+    /// Whether unfinished items may write the file again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pending: bool,
 }
 
 impl Staleness {

@@ -100,6 +100,8 @@ impl Project {
                 joins,
                 renews: true,
                 inherits: true,
+                input: (*id).to_owned(),
+                voids: Vec::from_iter(from.map(StageName::from)),
                 ..Version::default()
             };
             let item = Submitted {
@@ -215,7 +217,7 @@ impl Project {
         let files = self
             .ask(ask::Published(PublishedQuery {
                 ids,
-                current: false,
+                ..PublishedQuery::default()
             }))
             .published;
         files.into_iter().map(|file| file.name).collect()
