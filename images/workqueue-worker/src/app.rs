@@ -43,6 +43,7 @@ use crate::protocol::tokens::Tokens;
 use crate::protocol::traffic::{ApiTraffic, QueueTraffic};
 use crate::server::api::{self, Api};
 use crate::server::broker::Broker;
+use crate::server::deps_reader::DepsReader;
 use crate::server::local::Local;
 use crate::server::metrics;
 use crate::server::pipeline_file::PipelineFile;
@@ -83,7 +84,7 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
     match &loaded.subcommand {
         Subcommand::Run => serve(&loaded, Role::Both),
         Subcommand::Check(_) => {
-            cli::check(&Config::load(loaded.shared.config.as_deref())?.pipeline);
+            cli::check(&Config::load_with_deps(loaded.shared.config.as_deref())?.pipeline);
             Ok(ExitCode::SUCCESS)
         }
         Subcommand::Own(command) => match command {
@@ -125,7 +126,7 @@ fn serve(loaded: &Loaded<Args>, role: Role) -> Result<ExitCode> {
     let args = &loaded.args;
     let state = args.state_dir()?;
     let config = match role {
-        Role::Queue | Role::Both => Some(Config::load(loaded.shared.config.as_deref())?),
+        Role::Queue | Role::Both => Some(Config::load_with_deps(loaded.shared.config.as_deref())?),
         Role::Worker => None,
     };
     let tokens = args.read_tokens()?;
@@ -169,6 +170,7 @@ fn serve(loaded: &Loaded<Args>, role: Role) -> Result<ExitCode> {
 
             let api = Arc::new(Api {
                 pipeline_file,
+                deps_reader: Some(DepsReader::new(state.clone())),
                 broker: broker.clone(),
                 blobs: blobs.clone(),
                 tokens,

@@ -25,10 +25,17 @@ pub(crate) use file::{Config, read_settings};
 pub(crate) use scale::ScaleArgs;
 
 const USUAL_FILE: UsualFile = UsualFile("/etc/workqueue-worker/pipeline.yml");
+/// The last choice of `make`.
+const PROJECT_FILE: UsualFile = UsualFile("pipeline.yml");
 
 /// Reads flags, environment and file.
 pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
-    USUAL_FILE.load(command, needs_file, load_with)
+    if USUAL_FILE.may_exist() {
+        return USUAL_FILE.load(command, needs_file, load_with);
+    }
+    let is_make =
+        |loaded: &Loaded<Args>| matches!(loaded.subcommand, Subcommand::Own(OwnCommand::Make(_)));
+    PROJECT_FILE.load(command, is_make, load_with)
 }
 
 fn load_with(command: Command) -> Result<Invocation<Args>, LoadError> {

@@ -1,4 +1,7 @@
-//! Finds the inputs of `submit` and `run --each`: the files of a directory, or the rows of a table.
+//! Finds and identifies what commands read: the files of a directory, the rows of a table, and the `deps` of a stage.
 
+pub(crate) mod deps;
+pub(crate) mod digest_cache;
+pub(crate) mod fingerprint;
 pub(crate) mod rows;
 pub(crate) mod walk;

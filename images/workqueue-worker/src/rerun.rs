@@ -3,7 +3,6 @@
 //! The queue itself recomputes results that are outdated or overwritten. These modules add what only the caller can
 //! see: the content of its inputs, and the files in the output directories.
 
-pub(crate) mod fingerprint;
 pub(crate) mod obsolete;
 pub(crate) mod requests;
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod api;
 pub(crate) mod broker;
+pub(crate) mod deps_reader;
 pub(crate) mod local;
 pub(crate) mod metrics;
 pub(crate) mod notify;

@@ -126,8 +126,9 @@ pub(crate) struct Worker {
     idle_threads: Mutex<Vec<IdleThread>>,
     /// Stops of finished items, for the next items. Each new `Stop` would cost three system calls.
     spare_stops: Mutex<Vec<Arc<Stop>>>,
-    /// Commands that keep running and wait for an item, by the position of their stage and their slot.
-    processes: Mutex<BTreeMap<(StagePosition, u64), Persistent>>,
+    /// Commands that keep running and wait for an item, by the position of their stage and their slot. Each comes
+    /// with the version of its stage.
+    processes: Mutex<BTreeMap<(StagePosition, u64), (String, Persistent)>>,
     slots: Slots,
     sync_groups: SyncGroups,
     /// Whether the last command was shorter than [`SHORT_COMMAND`].
@@ -397,7 +398,7 @@ impl Worker {
         }
         *self.pipeline.lock() = Arc::new(pipeline);
         let old_processes = std::mem::take(&mut *self.processes.lock());
-        for process in old_processes.into_values() {
+        for (_, process) in old_processes.into_values() {
             // Ending a command can take some time.
             self.executors.runtime.spawn_blocking(|| process.end());
         }
@@ -694,7 +695,7 @@ impl Worker {
             sync_groups: self.is_ahead().then_some(&self.sync_groups),
         };
 
-        let process = self.processes.lock().remove(&(work.stage, slot.number));
+        let process = self.take_process(work, slot.number);
         let started = Instant::now();
         let finished = attempt.make(&work.stop, process, |process| {
             self.has_short_commands
@@ -724,6 +725,16 @@ impl Worker {
         ask::Report(vec![report.with_usage(item, finished.usage)])
     }
 
+    /// The command that waits in a slot for an item of this stage. It is ended if it has loaded other `deps`.
+    fn take_process(&self, work: &Work, slot: u64) -> Option<Persistent> {
+        let (version, process) = self.processes.lock().remove(&(work.stage, slot))?;
+        if version != work.item.made_by {
+            process.end();
+            return None;
+        }
+        Some(process)
+    }
+
     /// Keeps a command for the next item of its stage in its slot. A command that has failed, or that belongs to an old
     /// pipeline, is ended.
     fn keep_process(&self, process: Persistent, work: &Work, slot: u64) {
@@ -732,7 +743,9 @@ impl Worker {
             process.end();
             return;
         }
-        self.processes.lock().insert((work.stage, slot), process);
+        self.processes
+            .lock()
+            .insert((work.stage, slot), (work.item.made_by.clone(), process));
     }
 
     /// Sends the report of an item. Returns the next item, if the queue has one.

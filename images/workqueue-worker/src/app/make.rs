@@ -21,6 +21,7 @@ use super::foreground::{Ending, Job, LEFT, Next, Session, misconfigured};
 use crate::cli::make::{Make, MakeMode, Queued};
 use crate::config::{Args, Config, MakeArgs};
 use crate::display::Display;
+use crate::inputs::deps::Deps;
 use crate::print::{self, explain};
 use crate::rerun::output_directories;
 use crate::worker::attempt::Finished;
@@ -28,7 +29,8 @@ use crate::worker::attempt::Finished;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the exit waits for the pipeline's notifications. The next call sends those that remain.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(10);
-const NOTHING_TO_DO: &str = "nothing to do; after editing a program, add --from STAGE or --again";
+const NOTHING_TO_DO: &str =
+    "nothing to do; after editing a program, add --from STAGE or --again, or list it in `deps`";
 
 /// A call whose work is in the queue.
 struct MakeJob {
@@ -39,7 +41,7 @@ struct MakeJob {
 }
 
 pub(super) fn run(loaded: &Loaded<Args>, args: &MakeArgs) -> Result<ExitCode> {
-    let config = Config::load(loaded.shared.config.as_deref())?;
+    let config = Config::load_with_deps(loaded.shared.config.as_deref())?;
     Ok(make(loaded, args, config)
         .unwrap_or_else(|error| misconfigured(&error))
         .into())
@@ -55,13 +57,20 @@ fn make(loaded: &Loaded<Args>, args: &MakeArgs, mut config: Config) -> Result<u8
         config.pipeline.notify = Notify::default();
         config.blobs = None;
     }
+    if let Some(attempts) = args.max_attempts {
+        for stage in &mut config.pipeline.stages {
+            stage.retry.max = attempts;
+        }
+    }
     config.pipeline = adapted(config.pipeline)?;
     let state = StateDir::open(loaded, mode)?;
     let mut excluded = output_directories(&config.pipeline);
     excluded.push(state.root.clone());
+    let deps = Deps::read(&config.pipeline, &state.lasting)?;
     let search = Make::new(
         args.to_submit_args(),
         config.pipeline.clone(),
+        deps,
         &state.path,
         &excluded,
     );

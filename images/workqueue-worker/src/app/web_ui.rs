@@ -47,6 +47,7 @@ impl RunWebUi {
         let (outcome, receiver) = watch::channel(None);
         let api = Arc::new(Api {
             pipeline_file: None,
+            deps_reader: None,
             broker: broker.clone(),
             blobs: blobs.clone(),
             tokens,

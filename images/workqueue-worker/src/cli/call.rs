@@ -75,9 +75,7 @@ impl Submitter {
 
     /// Queries what the queue supports, and warns if it does not use its configuration file as saved.
     pub(super) async fn send_options(&self) -> Result<SendOptions> {
-        let known: Known =
-            unless_refused(self.queue.ask_with_retries(&ask::Known(Vec::new())).await)?
-                .unwrap_or_default();
+        let known = self.refresh_queue().await?;
         if let Some(edit) = &known.unused_edit {
             explain(&edit.message);
         }
@@ -87,6 +85,18 @@ impl Submitter {
             is_edit_rejected: known.unused_edit.is_some_and(|edit| edit.rejected),
             ..SendOptions::default()
         })
+    }
+
+    /// Makes a server read its configuration file and the `deps`, and waits for that.
+    async fn refresh_queue(&self) -> Result<Known> {
+        loop {
+            let reply = self.queue.ask_with_retries(&ask::Known(Vec::new())).await;
+            let known = unless_refused(reply)?.unwrap_or_default();
+            if !known.reads_deps {
+                return Ok(known);
+            }
+            explain("waiting for the queue, which is reading the files of `deps`");
+        }
     }
 
     /// Gives the queue all work of this call.
@@ -173,6 +183,11 @@ impl Submitter {
                 .await?,
             obsolete: 0,
         };
+        let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
+        if pipeline.has_deps() {
+            // A change during the call outdates its results.
+            self.refresh_queue().await?;
+        }
         let known = self.known_runs(files).await?;
         let warnings: BTreeSet<&String> = known.iter().flat_map(|run| &run.warnings).collect();
         // The warnings concern the file system of the workers. For `make`, that is the user's own.

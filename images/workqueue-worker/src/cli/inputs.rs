@@ -10,9 +10,9 @@ use object_store::ObjectMeta;
 use queue::name::{encoded_path, hash};
 use queue::{ItemId, Meta};
 
+use crate::inputs::fingerprint::{FileContent, input_id};
 use crate::inputs::rows::Row;
 use crate::inputs::walk::{FileFilter, FileStatus, SkipReason, Skipped, walk};
-use crate::rerun::fingerprint::{FileContent, input_id};
 use crate::storage::bucket::Bucket;
 
 /// Prefix of the blob keys that stand for the inputs of `make`.

@@ -1,5 +1,6 @@
 //! `make`: the steps of `submit --wait`, for a queue in this process that has no other user.
 
+mod dep_changes;
 mod digests;
 mod dry_run;
 mod last_call;
@@ -13,6 +14,7 @@ use anyhow::{Result, ensure};
 use queue::pipeline::{Pipeline, Stage};
 use queue::{Choice, RunName, ask};
 
+use self::dep_changes::DepChanges;
 use self::last_call::LastCall;
 use self::source::InPlace;
 use super::call::Call;
@@ -24,6 +26,7 @@ use super::sources;
 use super::wait::Awaited;
 use super::{QueueCommand, Submitter};
 use crate::config::SubmitArgs;
+use crate::inputs::deps::Deps;
 use crate::inputs::walk::print_skipped;
 use crate::protocol::source::Source;
 use crate::rerun::requests::{select, small_pages};
@@ -43,6 +46,8 @@ pub(crate) struct Make {
     args: SubmitArgs,
     pipeline: Pipeline,
     inputs: Inputs,
+    deps: Deps,
+    state: PathBuf,
     last_call: LastCall,
 }
 
@@ -51,6 +56,8 @@ pub(crate) struct Queued {
     command: Submitter,
     inputs: Arc<Inputs>,
     call: Call,
+    deps: Arc<Deps>,
+    dep_changes: DepChanges,
     last_call: LastCall,
 }
 
@@ -61,6 +68,7 @@ impl Make {
     pub(crate) async fn new(
         args: SubmitArgs,
         pipeline: Pipeline,
+        deps: Deps,
         state: &Path,
         excluded: &[PathBuf],
     ) -> Result<Self> {
@@ -72,11 +80,13 @@ impl Make {
         );
         digests::identify(&mut inputs.files, state)?;
         sources::add_flag_meta(&args, &mut inputs.files)?;
-        let last_call = LastCall::new(state, &pipeline, &inputs.files);
+        let last_call = LastCall::new(state, &pipeline, &deps.digests(), &inputs.files);
         Ok(Self {
             args,
             pipeline,
             inputs,
+            deps,
+            state: state.to_owned(),
             last_call,
         })
     }
@@ -110,6 +120,7 @@ impl Make {
         }
 
         self.last_call.forget()?;
+        broker.ask(ask::SetDeps(self.deps.digests())).await?;
         let mut call = command.begin(&mut self.inputs).await?;
         if mode == MakeMode::Run {
             // Only a dry run needs this list, which has an entry for each input.
@@ -125,6 +136,8 @@ impl Make {
             command,
             inputs: Arc::new(self.inputs),
             call,
+            dep_changes: dep_changes::replace_manifest(&self.state, &self.deps.manifest())?,
+            deps: Arc::new(self.deps),
             last_call: self.last_call,
         }))
     }
@@ -179,7 +192,11 @@ async fn cancel_other_submissions(broker: &Broker, awaited: &Awaited) -> Result<
 impl Queued {
     /// The source for the worker.
     pub(crate) fn source(&self, local: Local) -> Arc<dyn Source> {
-        Arc::new(InPlace::new(local, Arc::clone(&self.inputs)))
+        Arc::new(InPlace::new(
+            local,
+            Arc::clone(&self.inputs),
+            Arc::clone(&self.deps),
+        ))
     }
 
     /// Reports the result after all items have ended, and returns the exit code. Replaced results stay for `retention`.

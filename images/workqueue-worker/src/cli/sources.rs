@@ -12,9 +12,9 @@ use queue::{Meta, meta_variant};
 
 use super::inputs::{Input, Inputs, Origin, read_inputs};
 use crate::config::SubmitArgs;
+use crate::inputs::fingerprint::input_id;
 use crate::inputs::rows::{Row, RowReader};
 use crate::inputs::walk::{FileFilter, SkipReason, Skipped};
-use crate::rerun::fingerprint::input_id;
 use crate::storage::bucket::{self, Bucket};
 
 /// Finds all items of a call, without entering the directories `excluded`. Nothing is sent before all of them are known.

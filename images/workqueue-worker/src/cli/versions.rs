@@ -16,8 +16,8 @@ use super::inputs::{Input, Origin};
 use super::sources::flag_meta;
 use crate::config::SubmitArgs;
 use crate::frozen;
+use crate::inputs::fingerprint::Fingerprint;
 use crate::protocol::reply::unless_refused;
-use crate::rerun::fingerprint::Fingerprint;
 
 /// A submission that has some of the files of this call.
 #[derive(Default)]

@@ -39,7 +39,7 @@ pub(crate) enum OwnCommand {
     /// Serve the queue and run its commands in one process [default command]
     #[command(defer(|run| run::group_flags(help::hide(run, &["url"]))))]
     Run(Box<RunArgs>),
-    /// Run the pipeline of --config for some files, without a server. A rerun skips what is unchanged
+    /// Run the pipeline of --config or ./pipeline.yml for some files, without a server. A rerun skips what is unchanged
     #[command(defer(|make| help::show_only(make, &["config", "state", "jobs", "grace"])))]
     Make(MakeArgs),
     /// Serve the queue, and let workers on other machines run the commands

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::notify::NotifyKeys;
 use super::stage;
 use super::stage::keys::AnyStage;
+use crate::inputs::deps;
 
 const STAGES_MAX: usize = 1000;
 
@@ -95,6 +96,16 @@ impl Config {
         };
         let root = Node::parse(path, &read_file(path)?)?;
         Self::read(&Field::top(path, &root))
+    }
+
+    /// Does the same as [`Config::load`], and checks that the files of `deps` exist.
+    pub(crate) fn load_with_deps(path: Option<&Path>) -> Result<Self, ConfigError> {
+        let config = Self::load(path)?;
+        deps::ensure_exist(&config.pipeline).map_err(|error| {
+            let file = path.unwrap_or(Path::new("")).display();
+            ConfigError::message(Location::Start, format!("{file}: {error}"))
+        })?;
+        Ok(config)
     }
 
     fn read(top: &Field<'_>) -> Result<Self, ConfigError> {

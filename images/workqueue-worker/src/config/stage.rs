@@ -4,13 +4,15 @@ pub(super) mod keys;
 mod values;
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use management::ConfigError;
 use management::settings::Field;
 use management::settings::values::{Entries, FilePath, Number};
 use queue::name::{encoded, encoded_path};
 use queue::pipeline::{
-    Bucket, ExitMeaning, Kind, Mode, Need, Order, Property, Resources, Retry, Run, Scope, Stage,
+    Bucket, Dep, ExitMeaning, Kind, Mode, Need, Order, Property, Resources, Retry, Run, Scope,
+    Stage,
 };
 
 use self::keys::{
@@ -31,7 +33,7 @@ const LEASE_MIN_MS: u64 = 1000;
 pub(super) fn read(name: String, field: &Field<'_>) -> Result<Stage, ConfigError> {
     let keys: StageKeys = field.deserialize()?;
     let (kind, order) = kind(field, keys.kind)?;
-    let run = run_of_stage(field, keys.mode)?;
+    let mut run = run_of_stage(field, keys.mode)?;
     if run.is_none() && kind == Kind::Run {
         return Err(field.unexpected("no `run`", COMMAND));
     }
@@ -40,6 +42,17 @@ pub(super) fn read(name: String, field: &Field<'_>) -> Result<Stage, ConfigError
             "stages of this kind cannot have `run`; put the command into a stage that needs this \
              one",
         ));
+    }
+
+    if let Kind::Gather { fan, .. } = kind
+        && field.deserialize::<GatherKeys>()?.keep_names
+    {
+        let Some(run) = run.as_mut().filter(|_| fan.is_none()) else {
+            return Err(field
+                .at("keep_names")
+                .error("this key needs a stage with `run` and without `fan`"));
+        };
+        run.keep_names = true;
     }
 
     field.finish()?;
@@ -155,6 +168,7 @@ fn run(stage: &Field<'_>, command: Vec<String>, mode: Mode) -> Result<Run, Confi
         .map(|key| publish_target(&key.field(stage)))
         .transpose()?
         .unzip();
+    let deps = keys.deps.map(|key| key.field(stage).items()).transpose()?;
     Ok(Run {
         command,
         mode,
@@ -168,7 +182,28 @@ fn run(stage: &Field<'_>, command: Vec<String>, mode: Mode) -> Result<Run, Confi
         bucket: bucket.flatten(),
         replace: keys.replace,
         keep_log: keys.logs.0,
+        deps: deps.iter().flatten().map(dep).collect::<Result<_, _>>()?,
         ..Run::default()
+    })
+}
+
+/// Splits an entry of `deps` into the part that the user wrote, and the directory at which it starts.
+fn dep(field: &Field<'_>) -> Result<Dep, ConfigError> {
+    let text = field.exact_text()?;
+    if text.is_empty() {
+        return Err(field.invalid_value("a file, a directory or a glob"));
+    }
+    let path = field.path()?;
+    let parts: Vec<_> = path.iter().collect();
+    let written = Path::new(&text).iter().filter(|part| *part != ".").rev();
+    let shared = written
+        .zip(parts.iter().rev())
+        .take_while(|(one, other)| one == *other)
+        .count();
+    let (base, pattern) = parts.split_at(parts.len() - shared);
+    Ok(Dep {
+        base: encoded_path(&PathBuf::from_iter(base)),
+        pattern: encoded_path(&PathBuf::from_iter(pattern)),
     })
 }
 

@@ -16,9 +16,9 @@ use queue::{Content, File, Item, ItemId, Meta, Submitted, Version};
 use super::results::{self, NamedOutputs};
 use super::rows::NOTHING;
 use super::{Each, STAGE};
+use crate::inputs::fingerprint::{FileContent, Fingerprint};
 use crate::inputs::rows::{Row, check_columns};
 use crate::inputs::walk::{self, FileStatus, FoundFile, Skipped, walk};
-use crate::rerun::fingerprint::{FileContent, Fingerprint};
 
 /// A file that has not changed for this time is complete.
 const AT_REST: Duration = Duration::from_secs(1);

@@ -10,8 +10,8 @@ use queue::{IDS_MAX, Item, ItemId, State, ask};
 use timestamps::WallMs;
 
 use super::{Each, Planned};
+use crate::inputs::fingerprint::Fingerprint;
 use crate::rerun::cancel_others;
-use crate::rerun::fingerprint::Fingerprint;
 use crate::rerun::requests::{for_each, select, small_pages};
 use crate::server::broker::Broker;
 

@@ -32,6 +32,11 @@ pub(crate) trait Source: Send + Sync {
         false
     }
 
+    /// A file in the `deps` of an item's stage that has changed since the queue has learned its content.
+    fn changed_dep(&self, _item: &Item) -> Option<PathBuf> {
+        None
+    }
+
     /// Checks whether an item may publish these outputs. If another input has made one of them, the error is
     /// [`OutputTaken`].
     fn reserve(&self, _item: &Item, _outputs: &[Output]) -> Result<()> {

@@ -28,6 +28,7 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::sync::watch;
 
+use crate::inputs::deps::DepsError;
 use crate::protocol::calls::{CALLS, Call, QUEUE_HEADER, Received, SUBMITTED};
 use crate::protocol::outcome::RunOutcome;
 use crate::protocol::reply::Unavailable;
@@ -51,6 +52,7 @@ pub(crate) struct Api {
     pub(crate) broker: Broker,
     /// The configuration file, which is checked before each submission.
     pub(crate) pipeline_file: Option<super::pipeline_file::PipelineFile>,
+    pub(crate) deps_reader: Option<super::deps_reader::DepsReader>,
     pub(crate) blobs: Blobs,
     pub(crate) tokens: Tokens,
     /// Whether only programs on this machine can reach the API.
@@ -127,6 +129,7 @@ impl Api {
         }
 
         let unused_edit = self.check_file(&request, headers).await;
+        let reads_deps = self.check_deps(&request).await?;
         let is_claim = matches!(request, Request::Claim(_));
         let reply = match request {
             // The worker must learn of a revoked token even if no item comes, or it would stay ready.
@@ -152,6 +155,7 @@ impl Api {
             Ok(Reply::Refused(reason)) => Err(Problem::unprocessable(reason)),
             Ok(mut reply) => {
                 if let Reply::Known(known) = &mut reply {
+                    known.reads_deps |= reads_deps;
                     known.unused_edit = unused_edit.or(known.unused_edit.take());
                 }
                 // A claim may have waited for long, and its token may have been revoked meanwhile.
@@ -184,6 +188,36 @@ impl Api {
                 file.unused_edit(&self.broker, is_admin).await
             }
             _ => None,
+        }
+    }
+
+    /// Reads the `deps` before the same requests as [`Api::check_file`]. Returns whether that is still going on.
+    async fn check_deps(&self, request: &Request) -> Result<bool, Problem> {
+        /// A client gets a response after this time, and asks again.
+        const WAIT_MAX: Duration = Duration::from_secs(10);
+        /// Programs may send thousands of submissions in this time.
+        const AGE_MAX: Duration = Duration::from_secs(1);
+
+        let Some(reader) = self
+            .deps_reader
+            .as_ref()
+            .filter(|_| !self.broker.is_elsewhere())
+        else {
+            return Ok(false);
+        };
+        match request {
+            Request::Submit(_) => match reader.refresh(&self.broker, AGE_MAX).await {
+                Err(error) if error.is::<DepsError>() => Err(Problem::unprocessable(format!(
+                    "the queue takes no files until it can read the `deps`: {error}"
+                ))),
+                result => result.map(|()| false).map_err(|error| failed(&error)),
+            },
+            Request::Known(ids) if ids.is_empty() => {
+                // The submission that follows reports an error.
+                let refresh = reader.refresh(&self.broker, Duration::ZERO);
+                Ok(tokio::time::timeout(WAIT_MAX, refresh).await.is_err())
+            }
+            _ => Ok(false),
         }
     }
 

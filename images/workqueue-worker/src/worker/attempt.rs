@@ -24,7 +24,7 @@ use command_quoting::NameInProgram;
 use management::duration::{self, millis};
 use queue::name::{decoded_path, is_inside, numbered};
 use queue::pipeline::{self, ExitMeaning, Kind, Mode, Run, Stage};
-use queue::{Content, Failure, File, Item, Outcome, Usage, Verdict};
+use queue::{Content, Failure, File, Item, ItemId, Outcome, Usage, Verdict};
 use rustix::io::Errno;
 use serde_json::{Value, json};
 
@@ -126,6 +126,17 @@ enum AttemptResult {
     Released,
     /// The worker cannot run commands, for this reason. The item goes back to the queue.
     WorkerError(String),
+}
+
+/// Error: two collected files would have the same path.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{} and {} both have a file {}, with different content; give the files different names, or remove `keep_names`",
+    parts[0], parts[1], name.display()
+)]
+struct NameTaken {
+    name: PathBuf,
+    parts: [ItemId; 2],
 }
 
 // === impl Attempt ===
@@ -320,7 +331,7 @@ impl Attempt<'_> {
             item: self.item,
             input: &first_input,
             input_dir: match (self.item.files.len(), first_input.parent()) {
-                (1, Some(parent)) => parent,
+                (1, Some(parent)) if !self.run.keep_names => parent,
                 _ => &input_dir,
             },
             output: &output,
@@ -350,6 +361,9 @@ impl Attempt<'_> {
 
     /// Brings all input files to this machine, and returns the path of the first one.
     fn prepare_inputs(&self, dir: &Path) -> Result<PathBuf> {
+        if self.run.keep_names {
+            return self.prepare_named_inputs(dir);
+        }
         let files = &self.item.files;
         let mut first_input = None;
         for (index, file) in files.iter().enumerate() {
@@ -372,6 +386,33 @@ impl Attempt<'_> {
             first_input.get_or_insert(path);
         }
         Ok(first_input.unwrap_or_default())
+    }
+
+    /// Does the same as [`Attempt::prepare_inputs`] for a stage with `keep_names`.
+    fn prepare_named_inputs(&self, dir: &Path) -> Result<PathBuf> {
+        for (index, file) in self.item.files.iter().enumerate() {
+            let path = within(dir, &file.name)?;
+            if !path.try_exists()? {
+                self.write_input(&file, &path)?;
+                continue;
+            }
+            // Two stages may pass on the same file.
+            let copy = self.dir.path().join("tmp/duplicate");
+            self.write_input(&file, &copy)?;
+            if !path.is_file() || !same_content(&path, &copy)? {
+                let first = self
+                    .item
+                    .files
+                    .iter()
+                    .position(|it| Path::new(&it.name).starts_with(&file.name));
+                bail!(NameTaken {
+                    name: decoded_path(&file.name),
+                    parts: [first.unwrap_or(0), index].map(|index| part_of_file(self.item, index)),
+                });
+            }
+            fs::remove_file(copy)?;
+        }
+        Ok(dir.join(decoded_path(self.item.input_name())))
     }
 
     fn write_input(&self, file: &File, path: &Path) -> Result<()> {
@@ -482,6 +523,15 @@ impl Attempt<'_> {
     }
 }
 
+/// The id of the part that has contributed the collected file at this index.
+fn part_of_file(item: &Item, index: usize) -> ItemId {
+    let mut ids = item
+        .parts
+        .values()
+        .flat_map(|part| std::iter::repeat_n(part.id, part.files));
+    ids.nth(index).unwrap_or_default()
+}
+
 /// The number of the next attempt, which begins with 1.
 fn attempt_number(item: &Item) -> u64 {
     item.failures + item.crashes + 1
@@ -489,7 +539,7 @@ fn attempt_number(item: &Item) -> u64 {
 
 fn judge_error(error: &anyhow::Error) -> AttemptResult {
     let text = format!("{error:#}");
-    if error.is::<NameInProgram>() {
+    if error.is::<NameInProgram>() || error.is::<NameTaken>() {
         // Another attempt would have the same name.
         AttemptResult::Failed(text, Verdict::Dead)
     } else if is_of_machine(error) {

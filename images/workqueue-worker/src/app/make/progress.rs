@@ -69,7 +69,14 @@ impl Progress {
             Outcome::Failed(failure) => {
                 let subject = format!("{}: {}", stage.name, name_of(item));
                 text = if is_retried(item, failure, stage.retry) {
-                    format!("{subject} failed: {}; retrying", with_last_line(failure))
+                    // The headline has the last line, and later attempts usually repeat the output of the first one.
+                    if item.failures + item.crashes > 0 || text.trim().lines().count() < 2 {
+                        text.clear();
+                    }
+                    format!(
+                        "{subject} failed: {}; retrying\n{text}",
+                        with_last_line(failure)
+                    )
                 } else {
                     format!("{subject} failed: {}\n{text}", failure.cause)
                 };

@@ -23,6 +23,8 @@ pub(super) struct StateDir {
     /// The directory with the states of all pipeline files.
     pub(super) root: PathBuf,
     pub(super) path: PathBuf,
+    /// Differs from `path` in a dry run, which works on a copy.
+    pub(super) lasting: PathBuf,
     /// Distinguishes the pipeline file from others.
     name: String,
     is_copy: bool,
@@ -71,6 +73,7 @@ impl StateDir {
             path = copy_files(&path).with_context(failed)?;
         }
         Ok(Self {
+            lasting: root.join(&name),
             root,
             path,
             name,

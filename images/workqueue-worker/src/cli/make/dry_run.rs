@@ -66,7 +66,7 @@ impl Queued {
         Ok(!affected.is_empty())
     }
 
-    fn reason(&self, item: &Item, scope: &Scope, known: &KnownInputs) -> &'static str {
+    fn reason(&self, item: &Item, scope: &Scope, known: &KnownInputs) -> &str {
         let earlier = known.get(&hash(&item.root));
         if earlier.is_none() && scope.has_input_of(item) {
             return "new or changed input";
@@ -89,6 +89,9 @@ impl Queued {
             .filter_map(|run| run.stale_stages.get(&item.stage));
         if stale.any(|it| *it == Staleness::NewStage) {
             return Staleness::NewStage.as_str();
+        }
+        if let Some(change) = self.dep_changes.get(&item.stage) {
+            return change;
         }
         match earlier {
             Some(staleness) => {

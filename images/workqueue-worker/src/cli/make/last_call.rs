@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use queue::pipeline::Pipeline;
+use queue::pipeline::{DepDigests, Pipeline};
 use queue::{RunName, StageStatus};
 use serde::{Deserialize, Serialize};
 
@@ -31,9 +31,15 @@ pub(super) struct Success {
 }
 
 impl LastCall {
-    pub(super) fn new(state: &Path, pipeline: &Pipeline, files: &[Input]) -> Self {
+    pub(super) fn new(
+        state: &Path,
+        pipeline: &Pipeline,
+        deps: &DepDigests,
+        files: &[Input],
+    ) -> Self {
         let mut hasher = DefaultHasher::new();
         pipeline.version.hash(&mut hasher);
+        deps.hash(&mut hasher);
         for input in files {
             input.id.hash(&mut hasher);
         }

@@ -1,14 +1,15 @@
 //! Gives the worker of `make` its inputs from where they are, so that the queue stores no copies of them.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
-use queue::Request;
 use queue::name::hash;
+use queue::{Item, Request};
 
 use crate::cli::inputs::{IN_PLACE, Inputs, Origin};
+use crate::inputs::deps::Deps;
 use crate::inputs::walk::FileStatus;
 use crate::protocol::reply::ReplyReceiver;
 use crate::protocol::source::Source;
@@ -17,12 +18,13 @@ use crate::server::local::Local;
 pub(super) struct InPlace {
     local: Local,
     inputs: Arc<Inputs>,
+    deps: Arc<Deps>,
     /// The hash of each input's key with the input's position, sorted.
     positions: Vec<(u64, usize)>,
 }
 
 impl InPlace {
-    pub(super) fn new(local: Local, inputs: Arc<Inputs>) -> Self {
+    pub(super) fn new(local: Local, inputs: Arc<Inputs>, deps: Arc<Deps>) -> Self {
         let mut positions: Vec<_> = inputs
             .files
             .iter()
@@ -33,6 +35,7 @@ impl InPlace {
         Self {
             local,
             inputs,
+            deps,
             positions,
         }
     }
@@ -69,6 +72,10 @@ impl Source for InPlace {
                 "the item needs a file that is not an input of this call; repeat the command with --again"
             ),
         }
+    }
+
+    fn changed_dep(&self, item: &Item) -> Option<PathBuf> {
+        self.deps.changed_file(&item.stage)
     }
 
     fn store(&self, from: &Path, key: &str) -> Result<()> {

@@ -24,6 +24,9 @@ pub(crate) struct MakeArgs {
     from: Option<StageName>,
     #[arg(long, conflicts_with = "dry-run", help = PRUNE_HELP, num_args = 0)]
     prune: bool,
+    /// Failed attempts after which an item is dead-lettered [default: `retry.max` of its stage]
+    #[arg(id = "max-attempts", long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) max_attempts: Option<u64>,
     #[command(flatten)]
     inputs: InputArgs,
 }

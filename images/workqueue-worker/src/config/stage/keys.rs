@@ -113,6 +113,9 @@ pub(crate) struct RunKeys {
     /// Whether results may overwrite files in `publish`. Otherwise a file with different content is an error.
     #[serde(default)]
     pub(super) replace: bool,
+    /// List of [further files](pipelines.md#depend-on-scripts-and-reference-files), directories or globs. The stage
+    /// reruns when their content changes. Relative paths start at the configuration file's directory.
+    pub(super) deps: Option<Deferred<Vec<FilePath>>>,
     /// Time limit for a command. `0s` means no limit.
     #[schemars(extend("default" = "none"))]
     pub(super) timeout: Option<TimeLimit>,
@@ -164,6 +167,9 @@ pub(super) struct GatherKeys {
     /// How the names of the collected files are sorted.
     #[serde(default)]
     pub(super) order: Order,
+    /// Whether the command gets the collected files under their relative names, instead of numbered.
+    #[serde(default)]
+    pub(super) keep_names: bool,
 }
 
 impl Default for RetryKeys {

@@ -15,7 +15,7 @@ use ring::digest;
 
 use super::bucket::BucketTarget;
 use super::container::is_ephemeral;
-use super::publish::{publish, refuse};
+use super::publish::{Conflict, publish, refuse};
 use super::sync_group::Member;
 use super::{Attempt, within};
 use crate::clock;
@@ -33,6 +33,13 @@ const META: &str = ".meta.json";
 /// Saves the outputs of a command: the text of its response, or else all files below `out`, in the order of
 /// their names.
 pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Result<Vec<File>> {
+    // Otherwise the result would be stored under the digest of other content.
+    if let Some(path) = attempt.source.changed_dep(attempt.item) {
+        bail!(Conflict(format!(
+            "{} is in `deps` and has changed during this call; repeat the command",
+            path.display()
+        )));
+    }
     let dir = attempt.dir.path().join("out");
     match response_text {
         Some(text) if text.len() as u64 <= INLINE_BYTES_MAX && attempt.run.publish.is_none() => {
