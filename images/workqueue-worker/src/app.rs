@@ -7,6 +7,7 @@ mod saved_queue;
 mod scaling;
 mod shared_queue;
 mod stages;
+mod state_copy;
 mod status;
 mod web_ui;
 mod work;

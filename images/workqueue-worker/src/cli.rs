@@ -3,6 +3,7 @@
 mod call;
 mod checksum;
 mod content;
+mod gaps;
 mod gc;
 mod inputs;
 mod link;
@@ -13,6 +14,7 @@ pub(crate) mod scale;
 mod sources;
 mod submit;
 mod transfer;
+mod unrecorded;
 mod versions;
 mod wait;
 mod watch;

@@ -6,7 +6,6 @@ mod joblog;
 mod owners;
 mod plan;
 pub(crate) mod previous_runs;
-mod results;
 mod rows;
 
 use std::collections::BTreeSet;
@@ -34,7 +33,8 @@ use crate::failure::{is_retried, with_last_line};
 use crate::inputs::rows::Row;
 use crate::inputs::walk::{self, FileFilter};
 use crate::protocol::outcome::RunOutcome;
-use crate::rerun::Reason;
+use crate::rerun::named::not_written;
+use crate::rerun::outputs::OutputCheck;
 use crate::server::notify::send_with_retries;
 use crate::worker::attempt::{Finished, ItemPaths};
 use crate::{frozen, print};
@@ -327,11 +327,8 @@ impl Each {
         let written = self.paths_of(files);
         let missing = outputs.missing(&written);
         if let Some(output) = missing.first() {
-            self.display.message(&format!(
-                "{}: the command has succeeded, but did not write {}",
-                name.display(),
-                output.display()
-            ));
+            self.display
+                .message(&not_written(&name.to_string_lossy(), Some(output)));
         }
     }
 
@@ -349,7 +346,12 @@ impl Each {
     }
 
     /// Whether the item of an earlier call needs its command again.
-    pub(crate) fn needs_rerun(&self, planned: &Planned, item: &Item) -> bool {
+    pub(crate) fn needs_rerun(
+        &self,
+        planned: &Planned,
+        item: &Item,
+        check: &mut OutputCheck,
+    ) -> bool {
         let lacks_named_output = || {
             let written = self.paths_of(&item.outputs);
             !self
@@ -357,8 +359,8 @@ impl Each {
                 .missing(&written)
                 .is_empty()
         };
-        Reason::of(item, Some(&self.output)).is_some()
-            || (item.state == State::Done && (self.again || lacks_named_output()))
+        (item.state == State::Done && (self.again || lacks_named_output()))
+            || check.examine(item, Some(Path::new(""))).is_some()
     }
 
     /// Where the outputs of an item are, also if the directory was moved since they were made.

@@ -1,12 +1,15 @@
-//! Decides what a repeated call runs again, for `run --each`, `submit` and `make`.
+//! The checks that `run --each`, `submit` and `make` share: what runs again, and what may be overwritten or deleted.
 //!
 //! The queue itself recomputes results that are outdated or overwritten. These modules add what only the caller can
 //! see: the content of its inputs, and the files in the output directories.
 
+pub(crate) mod named;
 pub(crate) mod obsolete;
+pub(crate) mod outputs;
+pub(crate) mod protected;
 pub(crate) mod requests;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Result;
 use queue::name::decoded_path;
@@ -15,35 +18,14 @@ use queue::{Choice, IDS_MAX, Item, ItemId, State, ask};
 
 use self::requests::{Queue, select, small_pages};
 
+/// Maximum number of files or items that a call names for one kind of problem.
+pub(crate) const NAMED_MAX: usize = 20;
+
 /// Why an item that has ended runs again.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Reason {
     Failed,
     OutputDeleted,
-}
-
-impl Reason {
-    /// Examines an item. `directory` is where its stage publishes, if this process sees that place.
-    pub(crate) fn of(item: &Item, directory: Option<&Path>) -> Option<Self> {
-        match item.state {
-            State::Dead => Some(Self::Failed),
-            State::Done if !item.partial => {
-                let directory = directory?;
-                item.published_names()
-                    .map(|name| directory.join(decoded_path(name)))
-                    .any(|path| is_missing(&path))
-                    .then_some(Self::OutputDeleted)
-            }
-            _ => None,
-        }
-    }
-}
-
-/// A directory that this user may not read proves nothing.
-fn is_missing(path: &Path) -> bool {
-    use std::io::ErrorKind::{NotADirectory, NotFound};
-    path.symlink_metadata()
-        .is_err_and(|error| matches!(error.kind(), NotFound | NotADirectory))
 }
 
 /// The directory in which a stage publishes its outputs.

@@ -1,7 +1,7 @@
 //! Runs a command for all files of a directory, and exits.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,16 +17,19 @@ use super::foreground::{
     Ending, Job, LEFT, Next, POLL_INTERVAL, Session, UNFINISHED, is_default, misconfigured,
     running_items,
 };
+use super::state_copy::StateCopy;
 use super::web_ui::RunWebUi;
 use crate::config::{Args, Config};
 use crate::display::{Counts, Display};
 use crate::each::previous_runs::{
-    command_since, compare_with_known, count_others, forget_others, name_crashing_items, was_killed,
+    command_since, compare_with_known, count_others, forget_others, name_crashing_items,
+    obsolete_outputs, was_killed,
 };
 use crate::each::{Each, EachSource, Planned, STATE};
 use crate::protocol::outcome::RunOutcome;
 use crate::protocol::reply::AskError;
-use crate::rerun::{self, obsolete::Obsolete};
+use crate::rerun::outputs::OutputCheck;
+use crate::rerun::{self, obsolete::Examined};
 use crate::server::broker::Broker;
 use crate::worker::attempt::Finished;
 use crate::{clock, print};
@@ -67,8 +70,10 @@ struct EachJob {
     /// `None` before the first files are submitted.
     waiting: Mutex<Option<Waiting>>,
     files: Mutex<Files>,
-    /// The ids of the submitted files. `None` in a new queue, which has no obsolete outputs.
-    ids: Option<Mutex<Vec<ItemId>>>,
+    /// The submitted files. `None` in a new queue, which has no obsolete outputs.
+    submitted: Option<Mutex<Vec<Planned>>>,
+    check: Mutex<OutputCheck>,
+    state: PathBuf,
     /// Whether the previous call was killed, so that this one continues it.
     is_restart: bool,
     /// Outputs from before this time belong to another command line.
@@ -102,6 +107,9 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     };
     if each.dry_run {
         planned.iter().try_for_each(|planned| each.show(planned))?;
+        if each.prunes && state.is_dir() {
+            preview_prune(loaded, &each, planned, &state)?;
+        }
         return Ok(ExitCode::SUCCESS);
     }
 
@@ -134,6 +142,7 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     let job = EachJob {
         command_since: command_since(&each, &state, opened_at)?,
         is_restart: runtime.block_on(was_killed(&each, broker, opened_at))?,
+        check: Mutex::new(OutputCheck::below(&each.output)),
         each,
         session: session.clone(),
         page,
@@ -144,9 +153,46 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
         }),
         planned: Mutex::new(planned),
         waiting: Mutex::default(),
-        ids: has_history.then(Mutex::default),
+        state,
+        submitted: has_history.then(Mutex::default),
     };
     Ok(session.run(loaded, job, Arc::new(source))?.into())
+}
+
+/// Prints what `--prune` would delete.
+fn preview_prune(
+    loaded: &Loaded<Args>,
+    each: &Each,
+    mut planned: Vec<Planned>,
+    state: &Path,
+) -> Result<()> {
+    let copy =
+        StateCopy::of(state).with_context(|| format!("copying {} failed", state.display()))?;
+    let since = command_since(each, &copy.path, clock::now())?;
+    let Session {
+        broker, runtime, ..
+    } = &open(loaded, each, &copy.path)?;
+    compare_with_known(each, &mut planned, broker)?;
+    for files in planned.chunks(CHUNK) {
+        broker.ask_blocking(submission(each, files))?;
+    }
+    runtime
+        .block_on(obsolete_outputs(
+            each,
+            &planned,
+            broker,
+            since,
+            Examined::All,
+        ))?
+        .preview()?;
+    Ok(())
+}
+
+fn submission(each: &Each, planned: &[Planned]) -> ask::Submit {
+    ask::Submit(Submission {
+        items: planned.iter().map(|it| each.submitted(it)).collect(),
+        ..Submission::default()
+    })
 }
 
 fn open(loaded: &Loaded<Args>, each: &Each, state: &Path) -> Result<Session> {
@@ -225,19 +271,25 @@ impl Job for EachJob {
     async fn finish(&self) -> Result<u8> {
         let broker = &self.session.broker;
         name_crashing_items(&self.each, broker).await?;
-        let Some(ids) = self
-            .ids
+        let Some(submitted) = self
+            .submitted
             .as_ref()
-            .map(|ids| std::mem::take(&mut *ids.lock()))
+            .map(|it| std::mem::take(&mut *it.lock()))
         else {
             return Ok(0);
         };
-        let ids: Vec<&ItemId> = ids.iter().collect();
-        let obsolete = Obsolete::find(broker, &ids, &self.each.output).await?;
+        let obsolete = obsolete_outputs(
+            &self.each,
+            &submitted,
+            broker,
+            self.command_since,
+            Examined::Finished,
+        )
+        .await?;
         self.each.display.finish();
-        obsolete
-            .since(self.command_since)
-            .settle(self.each.prunes)?;
+        let check = std::mem::take(&mut *self.check.lock());
+        check.report(broker, Some(&self.state)).await?;
+        obsolete.settle(self.each.prunes)?;
         Ok(0)
     }
 
@@ -329,8 +381,14 @@ impl EachJob {
             self.submit(files)?;
             rest = later;
         }
-        if let Some(ids) = &self.ids {
-            ids.lock().extend(planned.into_iter().map(|file| file.id));
+        if let Some(submitted) = &self.submitted {
+            // The first list is by far the longest, and keeps its memory.
+            let mut submitted = submitted.lock();
+            if submitted.is_empty() {
+                *submitted = planned;
+            } else {
+                submitted.append(&mut planned);
+            }
         }
         Ok(growing)
     }
@@ -339,11 +397,7 @@ impl EachJob {
     fn submit(&self, planned: &[Planned]) -> Result<()> {
         let each = &self.each;
         let broker = &self.session.broker;
-        let items = planned.iter().map(|planned| each.submitted(planned));
-        let reply = broker.ask_blocking(ask::Submit(Submission {
-            items: items.collect(),
-            ..Submission::default()
-        }));
+        let reply = broker.ask_blocking(submission(each, planned));
         if let Err(refusal @ AskError::Refused(_)) = &reply {
             bail!("`run --each` cannot process its input files: {refusal}");
         }
@@ -373,7 +427,8 @@ impl EachJob {
                 return false;
             }
             let planned = by_id.get(&item.id);
-            let needs_rerun = planned.is_some_and(|planned| each.needs_rerun(planned, item));
+            let needs_rerun = planned
+                .is_some_and(|planned| each.needs_rerun(planned, item, &mut self.check.lock()));
             if !needs_rerun && item.state == State::Done {
                 each.count_skipped(1);
             }

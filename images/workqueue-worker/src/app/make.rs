@@ -23,7 +23,6 @@ use crate::config::{Args, Config, MakeArgs};
 use crate::display::Display;
 use crate::inputs::deps::Deps;
 use crate::print::{self, explain};
-use crate::rerun::output_directories;
 use crate::worker::attempt::Finished;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -64,8 +63,7 @@ fn make(loaded: &Loaded<Args>, args: &MakeArgs, mut config: Config) -> Result<u8
     }
     config.pipeline = adapted(config.pipeline)?;
     let state = StateDir::open(loaded, mode)?;
-    let mut excluded = output_directories(&config.pipeline);
-    excluded.push(state.root.clone());
+    let excluded = [state.root.clone()];
     let deps = Deps::read(&config.pipeline, &state.lasting)?;
     let search = Make::new(
         args.to_submit_args(),

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use queue::name::hash;
+use queue::pipeline::Pipeline;
 use queue::{ItemId, Known, RunName, ask};
 
 use super::inputs::{Input, Inputs};
@@ -16,8 +17,7 @@ use super::{FINDING, Submitter, sources};
 use crate::inputs::walk::print_skipped;
 use crate::print::{count, explain};
 use crate::protocol::reply::unless_refused;
-use crate::rerun::obsolete::Obsolete;
-use crate::rerun::output_directories;
+use crate::rerun::obsolete::{Examined, Obsolete};
 
 /// A call whose inputs the queue has accepted.
 pub(super) struct Call {
@@ -33,8 +33,9 @@ pub(super) struct Call {
 #[derive(Default)]
 pub(super) struct Ending {
     pub(super) code: u8,
-    /// Number of obsolete outputs that remain.
-    pub(super) obsolete: usize,
+    pub(super) obsolete: Obsolete,
+    /// The warnings about missing results that were printed.
+    pub(super) gaps: Vec<String>,
 }
 
 impl Submitter {
@@ -44,13 +45,15 @@ impl Submitter {
         }
         // This request makes the queue read its edited file, so it precedes the request for the pipeline.
         let contact = unless_refused(self.queue.client.ask(ask::Known(Vec::new())).await);
-        let mut outputs = Vec::new();
+        let mut pipeline = None;
         if contact.is_ok() {
-            let pipeline = unless_refused(self.queue.ask_with_retries(&ask::Pipeline).await)?;
-            outputs.extend(pipeline.iter().flat_map(output_directories));
+            pipeline = unless_refused(self.queue.ask_with_retries(&ask::Pipeline).await)?;
         }
 
-        let mut inputs = sources::find(&self.args, &outputs).await?;
+        let pipeline = pipeline.unwrap_or_default();
+        self.explain_prune(&pipeline);
+        let mut inputs = sources::find(&self.args, &pipeline, &[]).await?;
+        self.settle_withheld(&mut inputs).await?;
         sources::add_flag_meta(&self.args, &mut inputs.files)?;
         print_skipped(&inputs.skipped);
         ensure!(
@@ -70,7 +73,9 @@ impl Submitter {
                 "running {items} again, because published files were deleted"
             ));
         }
-        Ok(self.end(&call, &inputs.files).await?.code)
+        let ending = self.end(&call, &inputs, None).await?;
+        ending.obsolete.settle(self.args.prune)?;
+        Ok(ending.code)
     }
 
     /// Queries what the queue supports, and warns if it does not use its configuration file as saved.
@@ -82,13 +87,14 @@ impl Submitter {
         Ok(SendOptions {
             versioning: self.versioning(&known).await?,
             tracks_outputs: known.tracks_outputs,
+            tracks_files: known.tracks_files,
             is_edit_rejected: known.unused_edit.is_some_and(|edit| edit.rejected),
             ..SendOptions::default()
         })
     }
 
     /// Makes a server read its configuration file and the `deps`, and waits for that.
-    async fn refresh_queue(&self) -> Result<Known> {
+    pub(super) async fn refresh_queue(&self) -> Result<Known> {
         loop {
             let reply = self.queue.ask_with_retries(&ask::Known(Vec::new())).await;
             let known = unless_refused(reply)?.unwrap_or_default();
@@ -156,11 +162,19 @@ impl Submitter {
         Ok(())
     }
 
-    /// Waits for the items if the call asks for that, and reports the result.
-    pub(super) async fn end(&self, call: &Call, files: &[Input]) -> Result<Ending> {
+    /// Waits for the items if the call asks for that, and reports the result. Digests are cached in `state`.
+    pub(super) async fn end(
+        &self,
+        call: &Call,
+        inputs: &Inputs,
+        state: Option<&Path>,
+    ) -> Result<Ending> {
         let mut ending = Ending::default();
         if self.args.wait {
-            ending = self.wait_and_check(call, files).await?;
+            ending = self.wait_and_check(call, inputs).await?;
+        }
+        if call.options.tracks_files {
+            call.restarted.check.report(&self.queue, state).await?;
         }
         if call.options.stays_open {
             explain(&format!(
@@ -174,14 +188,15 @@ impl Submitter {
         Ok(ending)
     }
 
-    async fn wait_and_check(&self, call: &Call, files: &[Input]) -> Result<Ending> {
+    async fn wait_and_check(&self, call: &Call, inputs: &Inputs) -> Result<Ending> {
+        let files = &inputs.files;
         let options = call.options;
         let mut ending = Ending {
             code: self
                 .queue
                 .wait_for(&call.awaited, None, self.args.notify.as_ref())
                 .await?,
-            obsolete: 0,
+            ..Ending::default()
         };
         let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
         if pipeline.has_deps() {
@@ -197,6 +212,8 @@ impl Submitter {
         {
             explain(warning);
         }
+        ending.gaps = self.gaps(&pipeline, &known, files).await?;
+        ending.gaps.iter().for_each(|warning| explain(warning));
 
         if let Some(versioning) = options.versioning.filter(|_| ending.code == 0)
             && let Some(reason) = self
@@ -212,11 +229,28 @@ impl Submitter {
             );
             ending.code = FINDING;
         } else if options.replaces() && options.tracks_outputs {
-            let ids: Vec<&ItemId> = files.iter().map(|input| &input.id).collect();
-            let obsolete = Obsolete::find(&self.queue, &ids, Path::new("")).await?;
-            ending.obsolete = obsolete.settle(self.args.prune)?;
+            ending.obsolete = self.obsolete(inputs, Examined::Finished).await?;
         }
         Ok(ending)
+    }
+
+    pub(super) async fn obsolete(&self, inputs: &Inputs, examined: Examined) -> Result<Obsolete> {
+        let ids: Vec<&ItemId> = inputs.files.iter().map(|input| &input.id).collect();
+        let mut obsolete = Obsolete::find(&self.queue, &ids, Path::new(""), examined).await?;
+        obsolete.spare(inputs.paths());
+        Ok(obsolete)
+    }
+
+    /// Says which stages `--prune` does not cover.
+    pub(super) fn explain_prune(&self, pipeline: &Pipeline) {
+        for stage in pipeline.stages.iter().filter(|_| self.args.prune) {
+            if let Some(bucket) = stage.run.as_ref().and_then(|run| run.bucket.as_ref()) {
+                explain(&format!(
+                    "--prune does not work in buckets: obsolete outputs of stage {} in {} are neither named nor deleted",
+                    stage.name, bucket.url
+                ));
+            }
+        }
     }
 
     /// Explains why the outputs differ from those of a run from scratch, although no item has failed.

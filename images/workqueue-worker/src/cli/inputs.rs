@@ -12,7 +12,7 @@ use queue::{ItemId, Meta};
 
 use crate::inputs::fingerprint::{FileContent, input_id};
 use crate::inputs::rows::Row;
-use crate::inputs::walk::{FileFilter, FileStatus, SkipReason, Skipped, walk};
+use crate::inputs::walk::{FileFilter, FileStatus, FoundFile, SkipReason, Skipped, walk_apart};
 use crate::storage::bucket::Bucket;
 
 /// Prefix of the blob keys that stand for the inputs of `make`.
@@ -49,6 +49,10 @@ pub(super) struct Inputs {
     pub(super) files: Vec<Input>,
     /// Entries of directories that were left out.
     pub(super) skipped: Vec<Skipped>,
+    /// Files in `publish` directories, until they are compared with the records.
+    pub(super) withheld: Vec<FoundFile>,
+    /// The files from which the rows came.
+    pub(super) tables: Vec<PathBuf>,
 }
 
 /// Finds all files of the paths. An entry in a directory that cannot be read does not stop the others.
@@ -59,8 +63,8 @@ pub(super) fn read_inputs<'a>(
     paths: impl Iterator<Item = &'a PathBuf>,
     filter: &FileFilter,
     excluded: &[PathBuf],
+    outputs: &[PathBuf],
 ) -> Result<Inputs> {
-    let excluded: Vec<&Path> = excluded.iter().map(PathBuf::as_path).collect();
     let mut inputs = Inputs::default();
     for path in paths {
         let cannot_read = || {
@@ -71,18 +75,10 @@ pub(super) fn read_inputs<'a>(
         };
         let metadata = fs::metadata(path).with_context(cannot_read)?;
         if metadata.is_dir() {
-            let found = walk(path, filter, &excluded).with_context(cannot_read)?;
+            let found = walk_apart(path, filter, excluded, outputs).with_context(cannot_read)?;
             inputs.skipped.extend(found.skipped);
-            inputs.files.reserve(found.files.len());
-            for file in found.files {
-                match Input::read(&file.path, &file.name, file.status) {
-                    Ok(input) => inputs.files.push(input),
-                    Err(error) => inputs.skipped.push(Skipped {
-                        path: file.path,
-                        reason: SkipReason::Unreadable(error),
-                    }),
-                }
-            }
+            inputs.withheld.extend(found.withheld);
+            inputs.add(found.files);
         } else {
             let name = path.file_name().map_or(path.as_path(), Path::new);
             let status = FileStatus::from(&metadata);
@@ -128,6 +124,15 @@ impl Input {
         })
     }
 
+    /// The path, URL or line by which the user finds this input.
+    pub(super) fn place(&self) -> String {
+        match &self.origin {
+            Origin::File(path, _) => path.display().to_string(),
+            Origin::Object(bucket, object) => bucket.url_of(&object.location),
+            Origin::Row(row) => row.place(),
+        }
+    }
+
     /// The blob key under which the worker of `make` requests this input.
     pub(super) fn key_in_place(&self) -> String {
         format!("{IN_PLACE}{:016x}", hash(&self.id))
@@ -145,6 +150,28 @@ impl Input {
 // === impl Inputs ===
 
 impl Inputs {
+    pub(super) fn add(&mut self, files: Vec<FoundFile>) {
+        self.files.reserve(files.len());
+        for file in files {
+            match Input::read(&file.path, &file.name, file.status) {
+                Ok(input) => self.files.push(input),
+                Err(error) => self.skipped.push(Skipped {
+                    path: file.path,
+                    reason: SkipReason::Unreadable(error),
+                }),
+            }
+        }
+    }
+
+    /// The local files that the call reads.
+    pub(super) fn paths(&self) -> impl Iterator<Item = &Path> {
+        let files = self.files.iter().filter_map(|input| match &input.origin {
+            Origin::File(path, _) => Some(&**path),
+            _ => None,
+        });
+        files.chain(self.tables.iter().map(PathBuf::as_path))
+    }
+
     /// Whether files are missing because they could not be read.
     pub(super) fn is_incomplete(&self) -> bool {
         self.skipped.iter().any(Skipped::is_error)

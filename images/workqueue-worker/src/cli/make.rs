@@ -4,18 +4,21 @@ mod dep_changes;
 mod digests;
 mod dry_run;
 mod last_call;
+mod ledger;
 mod source;
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use queue::pipeline::{Pipeline, Stage};
-use queue::{Choice, RunName, ask};
+use queue::{Choice, ItemId, PublishedFile, RunName, ask, meta_variant};
 
 use self::dep_changes::DepChanges;
 use self::last_call::LastCall;
+use self::ledger::Ledger;
 use self::source::InPlace;
 use super::call::Call;
 use super::inputs::Inputs;
@@ -28,9 +31,12 @@ use super::{QueueCommand, Submitter};
 use crate::config::SubmitArgs;
 use crate::inputs::deps::Deps;
 use crate::inputs::walk::print_skipped;
+use crate::print::explain;
 use crate::protocol::source::Source;
+use crate::rerun;
+use crate::rerun::obsolete::Obsolete;
+use crate::rerun::outputs::OutputCheck;
 use crate::rerun::requests::{select, small_pages};
-use crate::rerun::{self, Reason};
 use crate::server::broker::Broker;
 use crate::server::local::Local;
 
@@ -48,6 +54,7 @@ pub(crate) struct Make {
     inputs: Inputs,
     deps: Deps,
     state: PathBuf,
+    ledger: Ledger,
     last_call: LastCall,
 }
 
@@ -56,6 +63,10 @@ pub(crate) struct Queued {
     command: Submitter,
     inputs: Arc<Inputs>,
     call: Call,
+    state: PathBuf,
+    ledger: Ledger,
+    /// For `--prune`: the items of inputs that no longer exist.
+    orphans: HashSet<ItemId>,
     deps: Arc<Deps>,
     dep_changes: DepChanges,
     last_call: LastCall,
@@ -72,14 +83,23 @@ impl Make {
         state: &Path,
         excluded: &[PathBuf],
     ) -> Result<Self> {
-        let mut inputs = sources::find(&args, excluded).await?;
+        let mut inputs = sources::find(&args, &pipeline, excluded).await?;
         print_skipped(&inputs.skipped);
+        ensure!(
+            !inputs.files.is_empty() || inputs.withheld.is_empty(),
+            "nothing was run, because there are no inputs outside the `publish` directories; name the files as arguments"
+        );
         ensure!(
             !inputs.files.is_empty(),
             "nothing was run, because there are no inputs; check the paths, --include and --exclude"
         );
         digests::identify(&mut inputs.files, state)?;
         sources::add_flag_meta(&args, &mut inputs.files)?;
+        let ledger = Ledger::open(
+            state,
+            meta_variant(&sources::flag_meta(&args)),
+            &mut inputs.files,
+        )?;
         let last_call = LastCall::new(state, &pipeline, &deps.digests(), &inputs.files);
         Ok(Self {
             args,
@@ -87,6 +107,7 @@ impl Make {
             inputs,
             deps,
             state: state.to_owned(),
+            ledger,
             last_call,
         })
     }
@@ -106,13 +127,23 @@ impl Make {
             },
             args: self.args.clone(),
         };
-        let is_forced = command.args.again || command.args.from.is_some();
+        command.explain_prune(&self.pipeline);
+        command.settle_withheld(&mut self.inputs).await?;
+        let orphans = if self.args.prune {
+            self.ledger.orphans(&self.inputs.files)?
+        } else {
+            HashSet::new()
+        };
+
+        let is_forced = self.args.again || self.args.from.is_some() || !orphans.is_empty();
         if !is_forced
             && !self.inputs.is_incomplete()
             && let Some(success) = self.last_call.success_if_same()
             && broker.ask(ask::Status).await?.stages == success.stages
-            && self.has_all_outputs(broker, &success.runs).await?
+            && let Some(check) = self.check_outputs(broker, &success.runs).await?
         {
+            success.gaps.iter().for_each(|warning| explain(warning));
+            check.report(broker, Some(&self.state)).await?;
             if mode == MakeMode::Run {
                 command.queue.print_tally(&success.tally())?;
             }
@@ -120,6 +151,7 @@ impl Make {
         }
 
         self.last_call.forget()?;
+        self.ledger.record(&self.inputs.files)?;
         broker.ask(ask::SetDeps(self.deps.digests())).await?;
         let mut call = command.begin(&mut self.inputs).await?;
         if mode == MakeMode::Run {
@@ -139,10 +171,19 @@ impl Make {
             dep_changes: dep_changes::replace_manifest(&self.state, &self.deps.manifest())?,
             deps: Arc::new(self.deps),
             last_call: self.last_call,
+            state: self.state,
+            ledger: self.ledger,
+            orphans,
         }))
     }
 
-    async fn has_all_outputs(&self, broker: &Broker, runs: &[RunName]) -> Result<bool> {
+    /// Returns `None` if an output was deleted.
+    async fn check_outputs(
+        &self,
+        broker: &Broker,
+        runs: &[RunName],
+    ) -> Result<Option<OutputCheck>> {
+        let mut check = OutputCheck::default();
         let scope = Scope::new(&self.inputs.files, runs);
         for stage in &self.pipeline.stages {
             let Some(directory) = rerun::output_directory(stage) else {
@@ -153,12 +194,12 @@ impl Make {
                 ..small_pages(queue::State::Done)
             };
             let lacks_output =
-                |item: &_| scope.contains(item) && Reason::of(item, Some(&directory)).is_some();
+                |item: &_| scope.contains(item) && check.examine(item, Some(&directory)).is_some();
             if !select(broker, choice, lacks_output).await?.is_empty() {
-                return Ok(false);
+                return Ok(None);
             }
         }
-        Ok(true)
+        Ok(Some(check))
     }
 }
 
@@ -201,19 +242,52 @@ impl Queued {
 
     /// Reports the result after all items have ended, and returns the exit code. Replaced results stay for `retention`.
     pub(crate) async fn end(&self, retention: Duration) -> Result<u8> {
-        let ending = self.command.end(&self.call, &self.inputs.files).await?;
+        let mut ending = self
+            .command
+            .end(&self.call, &self.inputs, Some(&self.state))
+            .await?;
+        self.narrow(&mut ending.obsolete).await?;
+        let remaining = ending.obsolete.settle(self.command.args.prune)?;
+        if !self.orphans.is_empty() {
+            self.command
+                .queue
+                .client
+                .ask(ask::ForgetInputs(self.orphans.iter().cloned().collect()))
+                .await?;
+            self.ledger.forget(&self.orphans)?;
+        }
         self.command
             .queue
             .client
             .ask(ask::ForgetReplaced(retention))
             .await?;
-        if ending.code == 0 && ending.obsolete == 0 {
+        if ending.code == 0 && remaining == 0 {
             let awaited = &self.call.awaited;
             let tally = self.command.queue.tally(awaited).await?;
             let status = self.command.queue.client.ask(ask::Status).await?;
             self.last_call
-                .remember(&awaited.runs, &tally, status.stages)?;
+                .remember(&awaited.runs, &tally, status.stages, ending.gaps)?;
         }
         Ok(ending.code)
+    }
+
+    /// Leaves out the files that the queue alone would take for obsolete.
+    async fn narrow(&self, obsolete: &mut Obsolete) -> Result<()> {
+        // With several arguments and a directory among them, a name may have stood for another file.
+        let paths = &self.command.args.paths;
+        let are_names_fixed = paths.len() == 1
+            || (self.inputs.tables.is_empty() && !paths.iter().any(|path| path.is_dir()));
+        let series = format!("{:016x}", self.command.series());
+        let had_same_path = |file: &PublishedFile| are_names_fixed && file.series == series;
+
+        obsolete.spare(self.deps.paths());
+        self.ledger
+            .narrow(
+                obsolete,
+                &self.command.queue,
+                &self.inputs.files,
+                had_same_path,
+            )
+            .await
     }
 }

@@ -12,6 +12,7 @@ use super::inputs::Input;
 use super::versions::KnownRun;
 use crate::print::explain;
 use crate::protocol::worker_name::{file_system_of, own_file_system};
+use crate::rerun::outputs::OutputCheck;
 use crate::rerun::requests::small_pages;
 use crate::rerun::{self, Reason};
 
@@ -30,6 +31,8 @@ pub(super) struct Restarted {
     pub(super) reasons: HashMap<u64, Reason>,
     /// Hashes of the ids of their inputs.
     pub(super) inputs: HashSet<u64>,
+    /// Has seen the outputs of the other items.
+    pub(super) check: OutputCheck,
 }
 
 impl Scope {
@@ -69,7 +72,7 @@ impl Submitter {
                     is_unchecked = true;
                     return false;
                 }
-                let Some(reason) = Reason::of(item, directory.as_deref()) else {
+                let Some(reason) = restarted.check.examine(item, directory.as_deref()) else {
                     return false;
                 };
                 restarted.reasons.insert(hash(&item.id), reason);

@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectMeta;
 use queue::name::{encoded, hash};
+use queue::pipeline::Pipeline;
 use queue::{Meta, meta_variant};
 
 use super::inputs::{Input, Inputs, Origin, read_inputs};
@@ -15,21 +17,33 @@ use crate::config::SubmitArgs;
 use crate::inputs::fingerprint::input_id;
 use crate::inputs::rows::{Row, RowReader};
 use crate::inputs::walk::{FileFilter, SkipReason, Skipped};
+use crate::rerun::output_directories;
 use crate::storage::bucket::{self, Bucket};
 
 /// Finds all items of a call, without entering the directories `excluded`. Nothing is sent before all of them are known.
-pub(super) async fn find(args: &SubmitArgs, excluded: &[PathBuf]) -> Result<Inputs> {
+pub(super) async fn find(
+    args: &SubmitArgs,
+    pipeline: &Pipeline,
+    excluded: &[PathBuf],
+) -> Result<Inputs> {
     const NOTHING: &str = "nothing was submitted";
     let paths = &args.paths;
     let filter = FileFilter::new(&args.inputs.filter)?;
     if let Some(reader) = RowReader::new(&args.inputs.rows) {
-        return read_rows(reader, paths, &filter).await.context(NOTHING);
+        return read_rows(reader, paths, &filter, pipeline)
+            .await
+            .context(NOTHING);
     }
 
     let local_paths = paths.iter().filter(|path| url(path).is_none());
-    let mut inputs = read_inputs(local_paths, &filter, excluded)?;
+    let mut inputs = read_inputs(
+        local_paths,
+        &filter,
+        excluded,
+        &output_directories(pipeline),
+    )?;
     for url in paths.iter().filter_map(|path| url(path)) {
-        let (bucket, objects) = list(url, &filter, &mut inputs.skipped)
+        let (bucket, objects) = list(url, &filter, pipeline, &mut inputs.skipped)
             .await
             .context(NOTHING)?;
         for (name, object) in objects {
@@ -90,6 +104,7 @@ fn url(path: &Path) -> Option<&str> {
 async fn list(
     url: &str,
     filter: &FileFilter,
+    pipeline: &Pipeline,
     skipped: &mut Vec<Skipped>,
 ) -> Result<(Arc<Bucket>, Vec<(String, ObjectMeta)>)> {
     let bucket = Bucket::open(url)?;
@@ -113,13 +128,49 @@ async fn list(
             });
         }
     }
+    let objects = without_outputs(&bucket, objects, pipeline).await;
+    let objects =
+        objects.with_context(|| format!("reading the metadata of the objects in {url} failed"))?;
     Ok((Arc::new(bucket), objects))
+}
+
+/// Leaves out the objects that workers have published to subdirectories of the listed prefix.
+async fn without_outputs(
+    bucket: &Bucket,
+    objects: Vec<(String, ObjectMeta)>,
+    pipeline: &Pipeline,
+) -> Result<Vec<(String, ObjectMeta)>> {
+    const REQUESTS_MAX: usize = 16;
+    let targets = pipeline
+        .stages
+        .iter()
+        .filter_map(|stage| stage.run.as_ref()?.bucket.as_ref());
+    let prefixes: Vec<_> = targets
+        .filter_map(|target| bucket.subdirectory(&target.url))
+        .collect();
+    if prefixes.is_empty() {
+        return Ok(objects);
+    }
+
+    let unless_output = async |(name, object): (String, ObjectMeta)| {
+        let key = &object.location;
+        let is_output = prefixes.iter().any(|prefix| key.prefix_matches(prefix))
+            && bucket.is_output(key).await?;
+        anyhow::Ok((!is_output).then_some((name, object)))
+    };
+    let checked: Vec<_> = stream::iter(objects)
+        .map(&unless_output)
+        .buffered(REQUESTS_MAX)
+        .try_collect()
+        .await?;
+    Ok(checked.into_iter().flatten().collect())
 }
 
 async fn read_rows(
     mut reader: RowReader,
     paths: &[PathBuf],
     filter: &FileFilter,
+    pipeline: &Pipeline,
 ) -> Result<Inputs> {
     let mut skipped = Vec::new();
     for path in paths {
@@ -127,7 +178,7 @@ async fn read_rows(
             reader.add_file(path)?;
             continue;
         };
-        let (bucket, objects) = list(url, filter, &mut skipped).await?;
+        let (bucket, objects) = list(url, filter, pipeline, &mut skipped).await?;
         for (_, object) in objects {
             let url = bucket.url_of(&object.location);
             let bytes = bucket.read(&object).await;
@@ -136,7 +187,12 @@ async fn read_rows(
         }
     }
     let files = reader.into_rows().into_iter().map(input_of_row).collect();
-    Ok(Inputs { files, skipped })
+    Ok(Inputs {
+        files,
+        skipped,
+        withheld: Vec::new(),
+        tables: paths.to_vec(),
+    })
 }
 
 fn input_of_row(row: Row) -> Input {

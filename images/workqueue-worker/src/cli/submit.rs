@@ -45,6 +45,8 @@ pub(super) struct SendOptions {
     pub(super) versioning: Option<Versioning>,
     /// The queue stores fingerprints and lists obsolete outputs.
     pub(super) tracks_outputs: bool,
+    /// The queue looks up the records of single outputs.
+    pub(super) tracks_files: bool,
     /// The queue has rejected the last edit of its configuration file.
     pub(super) is_edit_rejected: bool,
 }

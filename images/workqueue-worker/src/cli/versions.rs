@@ -7,7 +7,7 @@ use anyhow::Result;
 use queue::name::hash;
 use queue::pipeline::Stage;
 use queue::{
-    IDS_MAX, ItemId, Known, KnownItem, Run, RunName, StageName, Staleness, Version, ask,
+    IDS_MAX, ItemId, Known, KnownItem, Overwrite, Run, RunName, StageName, Staleness, Version, ask,
     meta_variant,
 };
 
@@ -18,6 +18,7 @@ use crate::config::SubmitArgs;
 use crate::frozen;
 use crate::inputs::fingerprint::Fingerprint;
 use crate::protocol::reply::unless_refused;
+use crate::rerun::NAMED_MAX;
 
 /// A submission that has some of the files of this call.
 #[derive(Default)]
@@ -29,6 +30,10 @@ pub(super) struct KnownRun {
     pub(super) files: Vec<KnownFile>,
     /// What the workers have reported about the outputs of these files.
     pub(super) warnings: BTreeSet<String>,
+    /// The items whose commands have written nothing.
+    pub(super) without_outputs: BTreeSet<ItemId>,
+    /// The first outputs that other items have overwritten.
+    pub(super) overwrites: Vec<Overwrite>,
     /// For each stage with results that do not count: one of the reasons.
     pub(super) stale_stages: BTreeMap<StageName, Staleness>,
 }
@@ -73,6 +78,10 @@ impl KnownRun {
             fingerprint: Fingerprint::parse(&item.fingerprint),
         });
         self.warnings.extend(item.warnings);
+        self.without_outputs.extend(item.without_outputs);
+        if self.overwrites.len() < NAMED_MAX {
+            self.overwrites.extend(item.overwrite);
+        }
         self.stale_stages
             .extend(item.stale.into_iter().map(|it| (it.stage, it.reason)));
     }
@@ -146,7 +155,7 @@ impl Submitter {
     }
 
     /// Hash of the arguments that choose the inputs, so that one call never prunes the `reduce` output of another job.
-    fn series(&self) -> u64 {
+    pub(super) fn series(&self) -> u64 {
         let inputs = &self.args.inputs;
         let [include, exclude] = inputs.filter.texts();
         let meta = inputs

@@ -12,10 +12,10 @@ use queue::ask;
 use tokio::time::sleep;
 
 use super::Submitter;
-use super::inputs::{Input, Origin};
+use super::inputs::Inputs;
 use super::sources::add_flag_meta;
 use super::submit::SendOptions;
-use crate::inputs::walk::{FileFilter, FileStatus, FoundFile, walk};
+use crate::inputs::walk::{FileFilter, FileStatus, FoundFile, Walk, walk_apart};
 use crate::print::explain;
 use crate::protocol::reply::{AskError, Unavailable};
 use crate::rerun::output_directories;
@@ -61,31 +61,45 @@ impl Submitter {
             }
             // The files of a directory that cannot be read now, such as a lost mount, are still known.
             if new_problems.is_empty() {
-                let paths: BTreeSet<&PathBuf> = found.iter().map(|file| &file.path).collect();
+                let paths: BTreeSet<&PathBuf> = found
+                    .files
+                    .iter()
+                    .chain(&found.withheld)
+                    .map(|file| &file.path)
+                    .collect();
                 files.retain(|path, _| paths.contains(path));
             }
             problems = new_problems;
 
-            let mut complete = complete_files(&found, &mut files);
-            add_flag_meta(&self.args, &mut complete)?;
-            if !complete.is_empty() && self.submit_watched(&mut complete, &mut outputs).await? {
-                for input in &complete {
-                    if let Origin::File(path, _) = &input.origin
-                        && let Some(file) = files.get_mut(&**path)
-                    {
-                        file.is_submitted = true;
-                    }
+            let mut complete = Inputs::default();
+            complete.add(complete_files(found.files, &mut files));
+            complete.withheld = complete_files(found.withheld, &mut files);
+            let withheld = complete.withheld.iter().map(|file| file.path.as_path());
+            let mut paths: BTreeSet<PathBuf> = complete
+                .paths()
+                .chain(withheld)
+                .map(PathBuf::from)
+                .collect();
+            if !paths.is_empty() && self.submit_watched(&mut complete, &mut outputs).await? {
+                // A file that was removed meanwhile, or may not be read, is looked at again.
+                for unreadable in &complete.skipped {
+                    paths.remove(&unreadable.path);
+                }
+                for path in paths {
+                    files
+                        .entry(path)
+                        .and_modify(|file| file.is_submitted = true);
                 }
             }
             sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Submits files that were found outside the directories `outputs`. Returns false if they are still to submit,
+    /// Submits files that were found while the queue published to `outputs`. Returns false if they are still to submit,
     /// because the queue could not be reached or publishes to other directories.
     async fn submit_watched(
         &self,
-        files: &mut [Input],
+        inputs: &mut Inputs,
         outputs: &mut Vec<PathBuf>,
     ) -> Result<bool> {
         let submit = async {
@@ -98,7 +112,11 @@ impl Submitter {
                 *outputs = current;
                 return Ok(false);
             }
-            self.submit_files(files, options).await?;
+            self.settle_withheld(inputs).await?;
+            add_flag_meta(&self.args, &mut inputs.files)?;
+            if !inputs.files.is_empty() {
+                self.submit_files(&mut inputs.files, options).await?;
+            }
             anyhow::Ok(true)
         };
         match submit.await {
@@ -112,18 +130,15 @@ impl Submitter {
 }
 
 /// Finds the files of all directories, and describes what cannot be read.
-fn look(
-    dirs: &[PathBuf],
-    filter: &FileFilter,
-    outputs: &[PathBuf],
-) -> (Vec<FoundFile>, BTreeSet<String>) {
-    let outputs: Vec<&Path> = outputs.iter().map(PathBuf::as_path).collect();
-    let mut files = Vec::new();
+fn look(dirs: &[PathBuf], filter: &FileFilter, outputs: &[PathBuf]) -> (Walk, BTreeSet<String>) {
+    let excluded: [&Path; 0] = [];
+    let mut all = Walk::default();
     let mut problems = BTreeSet::new();
     for dir in dirs {
-        match walk(dir, filter, &outputs) {
+        match walk_apart(dir, filter, &excluded, outputs) {
             Ok(found) => {
-                files.extend(found.files);
+                all.files.extend(found.files);
+                all.withheld.extend(found.withheld);
                 for entry in found.skipped {
                     problems.insert(format!("left out: {entry}"));
                 }
@@ -134,11 +149,11 @@ fn look(
             }
         }
     }
-    (files, problems)
+    (all, problems)
 }
 
 /// The files that are not submitted yet, and that are not being written any more.
-fn complete_files(found: &[FoundFile], files: &mut BTreeMap<PathBuf, Seen>) -> Vec<Input> {
+fn complete_files(found: Vec<FoundFile>, files: &mut BTreeMap<PathBuf, Seen>) -> Vec<FoundFile> {
     let mut unchanged = Vec::new();
     for file in found {
         let version = file.status;
@@ -162,11 +177,7 @@ fn complete_files(found: &[FoundFile], files: &mut BTreeMap<PathBuf, Seen>) -> V
     let written = files_open_for_writing();
     let is_written = |path: &Path| fs::canonicalize(path).is_ok_and(|path| written.contains(&path));
     unchanged.retain(|file| !is_written(&file.path));
-    // A file that was removed meanwhile, or may not be read, is looked at again.
-    let inputs = unchanged
-        .iter()
-        .map(|file| Input::read(&file.path, &file.name, file.status));
-    inputs.flatten().collect()
+    unchanged
 }
 
 /// All files that processes of this user have open for writing. A copy over a slow network can pause for

@@ -12,7 +12,7 @@ use management::settings::values::{Entries, FilePath, Number};
 use queue::name::{encoded, encoded_path};
 use queue::pipeline::{
     Bucket, Dep, ExitMeaning, Kind, Mode, Need, Order, Property, Resources, Retry, Run, Scope,
-    Stage,
+    Spared, Stage,
 };
 
 use self::keys::{
@@ -180,10 +180,16 @@ fn run(stage: &Field<'_>, command: Vec<String>, mode: Mode) -> Result<Run, Confi
         env: keys.env,
         publish,
         bucket: bucket.flatten(),
-        replace: keys.replace,
+        replace: keys.replace == Some(true),
+        spares: match keys.replace {
+            Some(true) => Spared::Nothing,
+            None => Spared::Inputs,
+            Some(false) => Spared::Everything,
+        },
         keep_log: keys.logs.0,
         deps: deps.iter().flatten().map(dep).collect::<Result<_, _>>()?,
-        ..Run::default()
+        inputs: None,
+        keep_names: false,
     })
 }
 

@@ -13,12 +13,12 @@ use command_quoting::NameInProgram;
 use queue::name::{decoded_path, encoded_path, hash};
 use queue::{Content, File, Item, ItemId, Meta, Submitted, Version};
 
-use super::results::{self, NamedOutputs};
 use super::rows::NOTHING;
 use super::{Each, STAGE};
 use crate::inputs::fingerprint::{FileContent, Fingerprint};
 use crate::inputs::rows::{Row, check_columns};
 use crate::inputs::walk::{self, FileStatus, FoundFile, Skipped, walk};
+use crate::rerun::named::{self, NamedOutputs};
 
 /// A file that has not changed for this time is complete.
 const AT_REST: Duration = Duration::from_secs(1);
@@ -70,7 +70,7 @@ impl Each {
         if self.only_missing {
             let outputs_of = |planned: &Planned| self.named_outputs(&self.item(planned));
             let outputs: Vec<_> = planned.iter().map(outputs_of).collect();
-            let existing = results::existing(outputs.iter());
+            let existing = named::existing(outputs.iter());
             planned.retain(|it| !outputs_of(it).are_among(&existing));
             self.count_skipped(outputs.len() - planned.len());
         }

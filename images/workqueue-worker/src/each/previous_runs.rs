@@ -12,6 +12,7 @@ use timestamps::WallMs;
 use super::{Each, Planned};
 use crate::inputs::fingerprint::Fingerprint;
 use crate::rerun::cancel_others;
+use crate::rerun::obsolete::{Examined, Obsolete};
 use crate::rerun::requests::{for_each, select, small_pages};
 use crate::server::broker::Broker;
 
@@ -104,4 +105,34 @@ pub(crate) async fn name_crashing_items(each: &Each, broker: &Broker) -> Result<
         Ok(())
     };
     for_each(broker, small_pages(State::Dead), name).await
+}
+
+/// The obsolete outputs that this command line has written since it is in use.
+pub(crate) async fn obsolete_outputs(
+    each: &Each,
+    planned: &[Planned],
+    broker: &Broker,
+    since: WallMs,
+    examined: Examined,
+) -> Result<Obsolete> {
+    let ids: Vec<&ItemId> = planned.iter().map(|it| &it.id).collect();
+    let mut obsolete = Obsolete::find(broker, &ids, &each.output, examined).await?;
+    obsolete.retain(|file| file.at >= since);
+    // IN may lie in OUT.
+    obsolete.spare(
+        planned
+            .iter()
+            .map(|it| each.path(it))
+            .chain([each.input.clone()]),
+    );
+    if examined == Examined::All {
+        let pending: BTreeSet<ItemId> = obsolete
+            .files()
+            .filter(|it| it.pending)
+            .map(|it| it.input.clone())
+            .collect();
+        let due = planned.iter().filter(|it| pending.contains(&it.id));
+        obsolete.spare(due.flat_map(|it| each.named_outputs(&each.item(it)).paths));
+    }
+    Ok(obsolete)
 }

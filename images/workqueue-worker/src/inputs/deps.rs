@@ -106,6 +106,12 @@ impl Deps {
             .collect()
     }
 
+    pub(crate) fn paths(&self) -> impl Iterator<Item = PathBuf> {
+        self.0
+            .values()
+            .flat_map(|deps| Vec::from_iter(deps.lock().files.iter().map(|file| file.path.clone())))
+    }
+
     pub(crate) fn digests(&self) -> DepDigests {
         let mut digests = DepDigests::new();
         for (stage, deps) in &self.0 {

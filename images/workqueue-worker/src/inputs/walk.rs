@@ -29,6 +29,8 @@ pub(crate) struct Walk {
     /// In the order of their paths.
     pub(crate) files: Vec<FoundFile>,
     pub(crate) skipped: Vec<Skipped>,
+    /// The files in the output directories of [`walk_apart`].
+    pub(crate) withheld: Vec<FoundFile>,
 }
 
 /// A file, or a link to one.
@@ -98,6 +100,10 @@ struct Walker<'a> {
     /// Directories that were read, or that the caller has excluded.
     known: BTreeSet<FileId>,
     dirs: Vec<Dir>,
+    /// Output directories that were not met yet.
+    outputs: BTreeSet<FileId>,
+    /// Output directories that are read last.
+    withheld: Vec<Dir>,
     /// Links wait until all real directories were read. A directory then keeps its own name, and links to it
     /// are left out.
     links: VecDeque<Dir>,
@@ -108,12 +114,24 @@ struct Walker<'a> {
 /// # Errors
 /// The directory `root` itself cannot be read.
 pub(crate) fn walk(root: &Path, filter: &FileFilter, excluded: &[&Path]) -> io::Result<Walk> {
-    let excluded = excluded.iter().filter_map(|path| fs::metadata(path).ok());
+    walk_apart(root, filter, excluded, &[])
+}
+
+/// Does the same as [`walk`], but keeps the files of the subdirectories `outputs` apart from the others.
+pub(crate) fn walk_apart(
+    root: &Path,
+    filter: &FileFilter,
+    excluded: &[impl AsRef<Path>],
+    outputs: &[PathBuf],
+) -> io::Result<Walk> {
+    let outputs = ids_of(outputs);
     let mut walker = Walker {
         filter,
         root: fs::canonicalize(root)?,
         found: Walk::default(),
-        known: excluded.map(|metadata| file_id(&metadata)).collect(),
+        known: &ids_of(excluded) | &outputs,
+        outputs,
+        withheld: Vec::new(),
         dirs: Vec::new(),
         links: VecDeque::new(),
     };
@@ -124,13 +142,17 @@ pub(crate) fn walk(root: &Path, filter: &FileFilter, excluded: &[&Path]) -> io::
         is_included: false,
     })?;
 
-    while let Some(dir) = walker.next_dir() {
-        if let Err(error) = walker.read(&dir) {
-            walker.skip(dir.path, SkipReason::Unreadable(error));
-        }
+    walker.read_remaining();
+    let mut found = std::mem::take(&mut walker.found);
+    while let Some(dir) = walker.withheld.pop() {
+        walker.dirs.push(dir);
+        walker.read_remaining();
     }
+    found.withheld = walker.found.files;
 
-    let mut found = walker.found;
+    found
+        .withheld
+        .sort_unstable_by(|one, other| one.path.cmp(&other.path));
     found
         .files
         .sort_unstable_by(|one, other| one.path.cmp(&other.path));
@@ -143,6 +165,14 @@ pub(crate) fn walk(root: &Path, filter: &FileFilter, excluded: &[&Path]) -> io::
 // === impl Walker ===
 
 impl Walker<'_> {
+    fn read_remaining(&mut self) {
+        while let Some(dir) = self.next_dir() {
+            if let Err(error) = self.read(&dir) {
+                self.skip(dir.path, SkipReason::Unreadable(error));
+            }
+        }
+    }
+
     fn next_dir(&mut self) -> Option<Dir> {
         if let Some(dir) = self.dirs.pop() {
             return Some(dir);
@@ -206,6 +236,8 @@ impl Walker<'_> {
                 self.links.push_back(inner);
             } else if self.known.insert(file_id(&metadata)) {
                 self.dirs.push(inner);
+            } else if self.outputs.remove(&file_id(&metadata)) {
+                self.withheld.push(inner);
             }
             return Ok(());
         }
@@ -229,6 +261,13 @@ impl Walker<'_> {
     fn skip(&mut self, path: PathBuf, reason: SkipReason) {
         self.found.skipped.push(Skipped { path, reason });
     }
+}
+
+fn ids_of(dirs: &[impl AsRef<Path>]) -> BTreeSet<FileId> {
+    dirs.iter()
+        .flat_map(fs::metadata)
+        .map(|metadata| file_id(&metadata))
+        .collect()
 }
 
 fn file_id(metadata: &Metadata) -> FileId {

@@ -37,6 +37,11 @@ pub(crate) trait Source: Send + Sync {
         None
     }
 
+    /// Whether the call that owns this queue reads the file at this path.
+    fn is_input(&self, _path: &Path) -> bool {
+        false
+    }
+
     /// Checks whether an item may publish these outputs. If another input has made one of them, the error is
     /// [`OutputTaken`].
     fn reserve(&self, _item: &Item, _outputs: &[Output]) -> Result<()> {

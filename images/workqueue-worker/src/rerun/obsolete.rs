@@ -1,65 +1,137 @@
 //! Names the outputs that only an earlier version of an input wrote, and deletes them for `--prune`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use queue::name::{decoded_path, is_inside};
 use queue::{IDS_MAX, ItemId, PublishedFile, PublishedQuery, ask};
-use timestamps::WallMs;
 
+use super::NAMED_MAX;
+use super::protected::Protected;
 use super::requests::Queue;
-use crate::print::{count, explain};
+use crate::print::{self, count, explain, printable};
 use crate::worker::attempt::is_as_published;
 
-/// Maximum number of obsolete outputs that a call without `--prune` names.
-const NAMED_MAX: usize = 20;
+/// The obsolete outputs that still exist.
+#[derive(Default)]
+pub(crate) struct Obsolete {
+    /// Relative output directories start here.
+    base: PathBuf,
+    files: BTreeMap<PathBuf, PublishedFile>,
+}
 
-/// The obsolete outputs that still exist, by their paths.
-pub(crate) struct Obsolete(BTreeMap<PathBuf, PublishedFile>);
+/// The inputs whose earlier outputs are examined.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(crate) enum Examined {
+    Finished,
+    /// Also those whose commands have yet to run, as in a dry run.
+    All,
+}
 
 impl Obsolete {
-    /// Finds the obsolete outputs of the inputs `ids`. Relative output directories start at `base`.
-    pub(crate) async fn find(queue: &impl Queue, ids: &[&ItemId], base: &Path) -> Result<Self> {
-        let path_of = |file: &PublishedFile| {
-            base.join(decoded_path(&file.directory))
-                .join(decoded_path(&file.name))
+    /// Finds the obsolete outputs of the inputs `ids`.
+    pub(crate) async fn find(
+        queue: &impl Queue,
+        ids: &[&ItemId],
+        base: &Path,
+        examined: Examined,
+    ) -> Result<Self> {
+        let mut obsolete = Self {
+            base: base.to_owned(),
+            files: BTreeMap::new(),
         };
-        let query = |ids: &[&ItemId], current| {
-            let ids = ids.iter().copied().cloned().collect();
-            ask::Published(PublishedQuery {
-                ids,
-                current,
-                ..PublishedQuery::default()
-            })
-        };
-
-        let mut files = BTreeMap::new();
         for ids in ids.chunks(IDS_MAX) {
-            for file in queue.request(query(ids, false)).await?.published {
-                let path = path_of(&file);
+            let query = PublishedQuery {
+                pending: examined == Examined::All,
+                ..query_for(ids)
+            };
+            for file in queue.request(ask::Published(query)).await?.published {
+                let path = obsolete.path_of(&file);
                 if is_inside(&file.name) && path.is_file() {
-                    files.insert(path, file);
+                    obsolete.files.insert(path, file);
                 }
             }
         }
         // Another input may write the same file.
-        for ids in ids.chunks(IDS_MAX) {
-            if files.is_empty() {
-                break;
-            }
-            for file in queue.request(query(ids, true)).await?.published {
-                files.remove(&path_of(&file));
-            }
-        }
-        Ok(Self(files))
+        obsolete.spare_outputs_of(queue, ids).await?;
+        Ok(obsolete)
     }
 
-    /// Leaves out the files that were published before this time.
-    pub(crate) fn since(mut self, at: WallMs) -> Self {
-        self.0.retain(|_, file| file.at >= at);
-        self
+    fn path_of(&self, file: &PublishedFile) -> PathBuf {
+        self.base
+            .join(decoded_path(&file.directory))
+            .join(decoded_path(&file.name))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.files.is_empty()
+    }
+
+    pub(crate) fn files(&self) -> impl Iterator<Item = &PublishedFile> {
+        self.files.values()
+    }
+
+    pub(crate) fn retain(&mut self, mut is_obsolete: impl FnMut(&PublishedFile) -> bool) {
+        self.files.retain(|_, file| is_obsolete(file));
+    }
+
+    /// Leaves out the current outputs of these submitted items.
+    pub(crate) async fn spare_outputs_of(
+        &mut self,
+        queue: &impl Queue,
+        ids: &[&ItemId],
+    ) -> Result<()> {
+        let names: HashSet<_> = self
+            .files
+            .keys()
+            .filter_map(|path| path.file_name())
+            .collect();
+        let mut namesakes = Vec::new();
+        for ids in ids.chunks(IDS_MAX).filter(|_| !names.is_empty()) {
+            let query = PublishedQuery {
+                current: true,
+                ..query_for(ids)
+            };
+            let current = queue.request(ask::Published(query)).await?.published;
+            let paths = current.iter().map(|file| self.path_of(file));
+            namesakes.extend(
+                paths.filter(|path| path.file_name().is_some_and(|name| names.contains(name))),
+            );
+        }
+        self.spare(namesakes.iter());
+        Ok(())
+    }
+
+    /// Leaves out the files at these paths, however they are spelled.
+    pub(crate) fn spare(&mut self, paths: impl Iterator<Item = impl AsRef<Path>>) {
+        if !self.is_empty() {
+            let protected = Protected::new(paths);
+            self.files.retain(|path, _| !protected.contains(path));
+        }
+    }
+
+    /// Prints what `--prune` would delete. Returns whether there is anything.
+    pub(crate) fn preview(&self) -> Result<bool> {
+        let mut has_printed = false;
+        for (path, file) in &self.files {
+            if is_as_published(path, file)
+                .with_context(|| format!("reading {} failed", path.display()))?
+            {
+                let condition = if file.pending {
+                    " (unless it is written again)"
+                } else {
+                    ""
+                };
+                print::result(printable(&format!(
+                    "would delete: {}{condition}",
+                    path.display()
+                )))?;
+                has_printed = true;
+            }
+        }
+        Ok(has_printed)
     }
 
     /// Deletes the files if `prunes` is set, and otherwise names them. Returns how many remain.
@@ -67,21 +139,21 @@ impl Obsolete {
         if prunes {
             return self.prune();
         }
-        for path in self.0.keys().take(NAMED_MAX) {
+        for path in self.files.keys().take(NAMED_MAX) {
             explain(&format!("obsolete: {}", path.display()));
         }
-        if !self.0.is_empty() {
-            let files = count(self.0.len() as u64, "file");
+        if !self.files.is_empty() {
+            let files = count(self.files.len() as u64, "file");
             explain(&format!(
                 "written only for earlier versions of the inputs or stages: {files}. To delete such files, add --prune"
             ));
         }
-        Ok(self.0.len())
+        Ok(self.files.len())
     }
 
     fn prune(&self) -> Result<usize> {
         let mut kept = 0;
-        for (path, file) in &self.0 {
+        for (path, file) in &self.files {
             let shown = path.display();
             let failed = || format!("--prune cannot delete {shown}");
             if is_as_published(path, file).with_context(failed)? {
@@ -95,5 +167,12 @@ impl Obsolete {
             }
         }
         Ok(kept)
+    }
+}
+
+fn query_for(ids: &[&ItemId]) -> PublishedQuery {
+    PublishedQuery {
+        ids: ids.iter().copied().cloned().collect(),
+        ..PublishedQuery::default()
     }
 }

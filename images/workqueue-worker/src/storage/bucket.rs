@@ -12,12 +12,15 @@ use management::secret::redact_one;
 use management::settings::ProcessEnvironment;
 use object_storage::{Counters, Problem, ProblemKind, StoreConfig};
 use object_store::path::Path as Key;
-use object_store::{GetResult, ObjectMeta, ObjectStore, ObjectStoreExt};
+use object_store::{Attribute, GetOptions, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt};
 
 use super::unless_missing;
 
 /// The accepted forms of the URL of a bucket.
 pub(crate) const URLS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX";
+
+/// Name of the metadata that marks an object as an output. Its value is a checksum of the item.
+pub(crate) const ITEM: &str = "wqitem";
 
 /// A bucket, and a prefix in it.
 pub(crate) struct Bucket {
@@ -150,6 +153,28 @@ impl Bucket {
 
     async fn head(&self, key: &Key) -> Result<Option<ObjectMeta>> {
         with_retries(async || Ok(unless_missing(self.store.head(key).await)?)).await
+    }
+
+    /// The prefix of another URL, if it is a subdirectory of this one.
+    pub(crate) fn subdirectory(&self, url: &str) -> Option<Key> {
+        let (config, prefix) = parse(url)?;
+        let is_same_bucket = format!("{}://{}", config.scheme, config.place) == self.root;
+        (is_same_bucket && prefix != self.prefix && prefix.prefix_matches(&self.prefix))
+            .then_some(prefix)
+    }
+
+    /// Whether a worker has published an object. This record is in the object's metadata, so it never expires.
+    pub(crate) async fn is_output(&self, key: &Key) -> Result<bool> {
+        let options = GetOptions {
+            head: true,
+            ..GetOptions::default()
+        };
+        let head = async || Ok(self.store.get_opts(key, options.clone()).await?);
+        Ok(with_retries(head)
+            .await?
+            .attributes
+            .get(&Attribute::Metadata(ITEM.into()))
+            .is_some())
     }
 
     /// Begins to download an object. Fails if it has changed since it was listed.

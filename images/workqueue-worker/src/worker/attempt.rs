@@ -23,7 +23,7 @@ use anyhow::{Context, Result, bail, ensure};
 use command_quoting::NameInProgram;
 use management::duration::{self, millis};
 use queue::name::{decoded_path, is_inside, numbered};
-use queue::pipeline::{self, ExitMeaning, Kind, Mode, Run, Stage};
+use queue::pipeline::{self, ExitMeaning, Kind, Mode, Run, Spared, Stage};
 use queue::{Content, Failure, File, Item, ItemId, Outcome, Usage, Verdict};
 use rustix::io::Errno;
 use serde_json::{Value, json};
@@ -301,15 +301,6 @@ impl Attempt<'_> {
         Some((Failure::exit_cause(code), verdict))
     }
 
-    /// Default name of the output: the name of the input. If inputs were gathered, also if there is only one
-    /// of them, the name of the submitted file.
-    fn named(&self) -> &str {
-        match self.item.files.only() {
-            Some(file) if self.item.parts.is_empty() => &file.name,
-            _ => &self.item.name,
-        }
-    }
-
     /// When the command wants its item to be tried again.
     fn retry_after(&self) -> Option<u64> {
         let text = management::read_text(&self.dir.path().join(RETRY_AFTER), 64).ok()?;
@@ -326,7 +317,7 @@ impl Attempt<'_> {
 
         let first_input = self.prepare_inputs(&input_dir)?;
         let text = self.input_text(&first_input)?;
-        let output = within(&output_dir, self.named())?;
+        let output = within(&output_dir, output_name(self.item))?;
         let item_paths = ItemPaths {
             item: self.item,
             input: &first_input,
@@ -369,6 +360,7 @@ impl Attempt<'_> {
         for (index, file) in files.iter().enumerate() {
             // A join or `reduce` needs a directory with exactly its own inputs.
             if self.run.replace
+                && self.run.spares == Spared::Nothing
                 && files.len() == 1
                 && self.stage.kind == Kind::Run
                 && let Content::Path(original) = &file.content
@@ -530,6 +522,15 @@ fn part_of_file(item: &Item, index: usize) -> ItemId {
         .values()
         .flat_map(|part| std::iter::repeat_n(part.id, part.files));
     ids.nth(index).unwrap_or_default()
+}
+
+/// Default name of the output: the name of the input. If inputs were gathered, also if there is only one
+/// of them, the name of the submitted file.
+pub(crate) fn output_name(item: &Item) -> &str {
+    match item.files.only() {
+        Some(file) if item.parts.is_empty() => &file.name,
+        _ => &item.name,
+    }
 }
 
 /// The number of the next attempt, which begins with 1.

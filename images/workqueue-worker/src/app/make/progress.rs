@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use parking_lot::Mutex;
-use queue::pipeline::{Pipeline, Retry};
+use queue::pipeline::{Pipeline, Stage};
 use queue::{Item, Outcome, StageName, State, Status};
 
 use crate::app::foreground::UNFINISHED;
 use crate::display::{Display, gauge};
 use crate::failure::{is_retried, name_of, with_last_line};
 use crate::protocol::outcome::RunOutcome;
+use crate::rerun::named::{missing_output, not_written};
 use crate::worker::attempt::Finished;
 
 /// How often the progress is printed without a terminal.
@@ -31,7 +32,9 @@ pub(super) struct Progress {
 
 struct StageProgress {
     name: StageName,
-    retry: Retry,
+    settings: Stage,
+    /// Whether the end of the call names the items without any output.
+    has_gaps_named: bool,
     /// Commands that have succeeded in this call.
     done: AtomicU64,
 }
@@ -46,7 +49,8 @@ impl Progress {
             .filter(|stage| stage.run.is_some())
             .map(|stage| StageProgress {
                 name: stage.name.clone(),
-                retry: stage.retry,
+                settings: stage.clone(),
+                has_gaps_named: pipeline.uses_outputs_of(stage),
                 done: AtomicU64::new(0),
             });
         Self {
@@ -63,12 +67,19 @@ impl Progress {
         };
         let mut text = finished.log.end(OUTPUT_BYTES_MAX);
         match &finished.outcome {
-            Outcome::Done(_) => {
+            Outcome::Done(files) => {
+                let is_named_later = files.is_empty() && stage.has_gaps_named && !item.partial;
+                if !is_named_later
+                    && let Some(output) = missing_output(&stage.settings, item, files)
+                {
+                    let subject = format!("{} in stage {}", name_of(item), stage.name);
+                    self.display.message(&not_written(&subject, Some(&output)));
+                }
                 stage.done.fetch_add(1, Ordering::Relaxed);
             }
             Outcome::Failed(failure) => {
                 let subject = format!("{}: {}", stage.name, name_of(item));
-                text = if is_retried(item, failure, stage.retry) {
+                text = if is_retried(item, failure, stage.settings.retry) {
                     // The headline has the last line, and later attempts usually repeat the output of the first one.
                     if item.failures + item.crashes > 0 || text.trim().lines().count() < 2 {
                         text.clear();

@@ -1,9 +1,8 @@
 //! The state directory of `make`. Each pipeline file has its own, apart from the queue of any server.
 
-use std::fs::{self, DirBuilder, File, TryLockError};
-use std::io;
+use std::fs::{DirBuilder, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, PathBuf, absolute};
+use std::path::{PathBuf, absolute};
 
 use anyhow::{Context, Result, bail, ensure};
 use management::Loaded;
@@ -12,12 +11,10 @@ use queue_store::QueueStore;
 
 use crate::app::foreground::is_default;
 use crate::app::is_set_by_flag;
+use crate::app::state_copy::StateCopy;
 use crate::cli::make::MakeMode;
 use crate::config::Args;
 use crate::inputs::walk::STATE_DIR;
-
-/// Subdirectory with the copy of the state that a dry run changes.
-const DRY_RUN: &str = "dry-run";
 
 pub(super) struct StateDir {
     /// The directory with the states of all pipeline files.
@@ -27,7 +24,7 @@ pub(super) struct StateDir {
     pub(super) lasting: PathBuf,
     /// Distinguishes the pipeline file from others.
     name: String,
-    is_copy: bool,
+    _copy: Option<StateCopy>,
     _lock: File,
 }
 
@@ -48,7 +45,7 @@ impl StateDir {
             .strip_prefix(std::env::current_dir()?)
             .unwrap_or(&config);
         let name = format!("{:016x}", hash(&encoded_path(config)));
-        let mut path = root.join(&name);
+        let path = root.join(&name);
 
         let failed = || {
             format!(
@@ -69,15 +66,14 @@ impl StateDir {
             ),
             result => result.with_context(failed)?,
         }
-        if mode == MakeMode::DryRun {
-            path = copy_files(&path).with_context(failed)?;
-        }
+        let copy = (mode == MakeMode::DryRun).then(|| StateCopy::of(&path));
+        let copy = copy.transpose().with_context(failed)?;
         Ok(Self {
             lasting: root.join(&name),
             root,
-            path,
+            path: copy.as_ref().map_or(path, |copy| copy.path.clone()),
             name,
-            is_copy: mode == MakeMode::DryRun,
+            _copy: copy,
             _lock: lock,
         })
     }
@@ -93,32 +89,7 @@ impl StateDir {
     }
 }
 
-impl Drop for StateDir {
-    fn drop(&mut self) {
-        if self.is_copy {
-            // The next dry run removes what remains.
-            let _ = fs::remove_dir_all(&self.path);
-        }
-    }
-}
-
 /// A store in a variable or in the configuration file is meant for a server.
 fn uses_redis(loaded: &Loaded<Args>) -> bool {
     loaded.args.is_shared() && is_set_by_flag(loaded, "store")
-}
-
-/// Copies the state without its blobs, and returns the directory of the copy.
-fn copy_files(state: &Path) -> io::Result<PathBuf> {
-    let copy = state.join(DRY_RUN);
-    if copy.exists() {
-        fs::remove_dir_all(&copy)?;
-    }
-    fs::create_dir(&copy)?;
-    for entry in fs::read_dir(state)? {
-        let entry = entry?;
-        if entry.file_type()?.is_file() {
-            fs::copy(entry.path(), copy.join(entry.file_name()))?;
-        }
-    }
-    Ok(copy)
 }

@@ -1,17 +1,22 @@
 //! `make --dry-run`: lists the items that the call has put into a copy of the queue, each with its reason.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeSet, HashMap};
+use std::path::PathBuf;
 
 use anyhow::Result;
 use queue::name::hash;
-use queue::pipeline::Pipeline;
+use queue::pipeline::{Pipeline, Spared};
 use queue::{Choice, Item, Staleness, State};
 
 use super::Queued;
+use super::source::protect;
 use crate::cli::restart::Scope;
 use crate::failure::name_of;
-use crate::print;
+use crate::print::{self, count, explain};
 use crate::rerun::Reason;
+use crate::rerun::named::NamedOutputs;
+use crate::rerun::obsolete::Examined;
 use crate::rerun::requests::{for_each, small_pages};
 
 /// For the hash of each known input's id: why its results did not count before the call.
@@ -31,8 +36,14 @@ impl Queued {
             .collect();
 
         let mut affected = BTreeSet::new();
+        let protected = LazyCell::new(|| protect(&self.inputs, &self.deps));
+        let mut rewritten = Vec::new();
         for stage in &pipeline.stages {
             let name = &stage.name;
+            let spares_inputs = stage
+                .run
+                .as_ref()
+                .is_some_and(|run| run.spares != Spared::Nothing);
             // Only a command knows which files it writes, so the items that follow cannot be named.
             let causes: Vec<&str> = stage
                 .needs
@@ -53,6 +64,19 @@ impl Queued {
                     } else {
                         "all inputs".to_owned()
                     };
+                    for output in NamedOutputs::of_item(stage, &item)
+                        .paths
+                        .into_iter()
+                        .filter(|path| path.exists())
+                    {
+                        if spares_inputs && protected.contains(&output) {
+                            explain(&format!(
+                                "{} is an input of this call, so stage {name} fails if it writes other content there",
+                                output.display()
+                            ));
+                        }
+                        rewritten.push(output);
+                    }
                     let reason = self.reason(&item, &scope, &known);
                     Ok(print::result(format!("{name}: {subject} ({reason})"))?)
                 };
@@ -63,7 +87,27 @@ impl Queued {
                 print::result(format!("{name}: the new results of {}", causes.join(", ")))?;
             }
         }
-        Ok(!affected.is_empty())
+        self.call
+            .restarted
+            .check
+            .report(&self.command.queue, Some(&self.state))
+            .await?;
+        let would_prune = self.command.args.prune && self.preview_prune(&rewritten).await?;
+        Ok(would_prune || !affected.is_empty())
+    }
+
+    /// Prints what `--prune` would remove, if the commands write the files `rewritten`. Returns whether there is anything.
+    async fn preview_prune(&self, rewritten: &[PathBuf]) -> Result<bool> {
+        let mut obsolete = self.command.obsolete(&self.inputs, Examined::All).await?;
+        self.narrow(&mut obsolete).await?;
+        obsolete.spare(rewritten.iter());
+        if !self.orphans.is_empty() {
+            let versions = count(self.orphans.len() as u64, "version");
+            print::result(format!(
+                "would free: the intermediate results for {versions} of removed inputs"
+            ))?;
+        }
+        Ok(obsolete.preview()? || !self.orphans.is_empty())
     }
 
     fn reason(&self, item: &Item, scope: &Scope, known: &KnownInputs) -> &str {

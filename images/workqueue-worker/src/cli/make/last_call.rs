@@ -26,6 +26,8 @@ pub(super) struct Success {
     pub(super) runs: Vec<RunName>,
     /// The status of the queue, which shows whether it has lost items since.
     pub(super) stages: Vec<StageStatus>,
+    /// The warnings about missing results.
+    pub(super) gaps: Vec<String>,
     done: u64,
     unrouted: u64,
 }
@@ -42,6 +44,7 @@ impl LastCall {
         deps.hash(&mut hasher);
         for input in files {
             input.id.hash(&mut hasher);
+            input.identity.hash(&mut hasher);
         }
         Self {
             path: state.join("last-call.json"),
@@ -67,11 +70,13 @@ impl LastCall {
         runs: &[RunName],
         tally: &Tally,
         stages: Vec<StageStatus>,
+        gaps: Vec<String>,
     ) -> Result<()> {
         let success = Success {
             key: self.key,
             runs: runs.to_vec(),
             stages,
+            gaps,
             done: tally.items.done,
             unrouted: tally.unrouted,
         };

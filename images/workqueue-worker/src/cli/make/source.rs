@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, bail, ensure};
 use queue::name::hash;
@@ -13,12 +13,15 @@ use crate::inputs::deps::Deps;
 use crate::inputs::walk::FileStatus;
 use crate::protocol::reply::ReplyReceiver;
 use crate::protocol::source::Source;
+use crate::rerun::protected::Protected;
 use crate::server::local::Local;
 
 pub(super) struct InPlace {
     local: Local,
     inputs: Arc<Inputs>,
     deps: Arc<Deps>,
+    /// Filled when an output first meets an existing file.
+    protected: OnceLock<Protected>,
     /// The hash of each input's key with the input's position, sorted.
     positions: Vec<(u64, usize)>,
 }
@@ -36,6 +39,7 @@ impl InPlace {
             local,
             inputs,
             deps,
+            protected: OnceLock::new(),
             positions,
         }
     }
@@ -78,7 +82,18 @@ impl Source for InPlace {
         self.deps.changed_file(&item.stage)
     }
 
+    fn is_input(&self, path: &Path) -> bool {
+        self.protected
+            .get_or_init(|| protect(&self.inputs, &self.deps))
+            .contains(path)
+    }
+
     fn store(&self, from: &Path, key: &str) -> Result<()> {
         self.local.store(from, key)
     }
+}
+
+/// All files that a call reads.
+pub(super) fn protect(inputs: &Inputs, deps: &Deps) -> Protected {
+    Protected::new(inputs.paths().map(PathBuf::from).chain(deps.paths()))
 }

@@ -22,7 +22,7 @@ pub(crate) struct MakeArgs {
     again: bool,
     #[arg(long, value_name = "STAGE", conflicts_with = "again", help = FROM_HELP)]
     from: Option<StageName>,
-    #[arg(long, conflicts_with = "dry-run", help = PRUNE_HELP, num_args = 0)]
+    #[arg(long, help = PRUNE_HELP, num_args = 0)]
     prune: bool,
     /// Failed attempts after which an item is dead-lettered [default: `retry.max` of its stage]
     #[arg(id = "max-attempts", long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]

@@ -38,7 +38,7 @@ pub(crate) struct RunArgs {
     /// Also process finished files, for example after editing the program
     #[arg(long, requires = "each", conflicts_with = "only-missing", num_args = 0)]
     pub(crate) again: bool,
-    #[arg(long, requires = "each", conflicts_with_all = ["dry-run", "only-missing"], help = PRUNE_HELP, num_args = 0)]
+    #[arg(long, requires = "each", conflicts_with = "only-missing", help = PRUNE_HELP, num_args = 0)]
     pub(crate) prune: bool,
     /// Print the commands without running them
     #[arg(id = "dry-run", long, num_args = 0)]

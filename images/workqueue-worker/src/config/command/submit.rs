@@ -45,6 +45,9 @@ pub(crate) struct SubmitArgs {
     pub(crate) from: Option<StageName>,
     #[arg(long, requires = "wait", help = PRUNE_HELP, num_args = 0)]
     pub(crate) prune: bool,
+    /// Also submit those files in `publish` directories that the queue has no record of having written
+    #[arg(id = "include-unrecorded", long, conflicts_with = "rows", num_args = 0)]
+    pub(crate) include_unrecorded: bool,
     /// Time to wait before the new items can start, such as 10m
     #[arg(long, value_name = "DURATION", value_parser = management::duration::parse)]
     pub(crate) delay: Option<Duration>,

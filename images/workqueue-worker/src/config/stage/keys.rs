@@ -111,8 +111,9 @@ pub(crate) struct RunKeys {
     /// [stores them](#results-and-blobs).
     pub(super) publish: Option<Deferred<FilePath>>,
     /// Whether results may overwrite files in `publish`. Otherwise a file with different content is an error.
-    #[serde(default)]
-    pub(super) replace: bool,
+    /// Without this key, `make` [overwrites all but its inputs](guarantees.md#your-files).
+    #[schemars(extend("default" = false))]
+    pub(super) replace: Option<bool>,
     /// List of [further files](pipelines.md#depend-on-scripts-and-reference-files), directories or globs. The stage
     /// reruns when their content changes. Relative paths start at the configuration file's directory.
     pub(super) deps: Option<Deferred<Vec<FilePath>>>,

@@ -15,6 +15,7 @@ use object_store::path::Path as Key;
 use object_store::{Attribute, Attributes, GetResult, ObjectStoreExt, PutMode, PutOptions};
 use parking_lot::Mutex;
 use queue::name::{encoded, hash};
+use queue::pipeline::Spared;
 use rustix::io::Errno;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
@@ -22,12 +23,14 @@ use tokio::io::AsyncReadExt;
 use super::Attempt;
 use super::publish::{Conflict, submitted_name};
 use crate::storage::blobs::{chunks, upload};
-use crate::storage::bucket::{Bucket, StoreError, with_retries};
+use crate::storage::bucket::{Bucket, ITEM, StoreError, with_retries};
 
-/// Names of the metadata with checksums of the item, of its submission, and of the name of the submitted file.
-const ITEM: &str = "wqitem";
+/// Names of the metadata with checksums of the submission and of the name of the submitted file.
 const RUN: &str = "wqrun";
 const INPUT: &str = "wqinput";
+/// Name of the metadata with the name of the submitted file, for messages. Hex digits are valid in every store.
+const INPUT_NAME: &str = "wqname";
+const INPUT_NAME_BYTES_MAX: usize = 255;
 
 /// The buckets of all stages, by their URLs. They keep connections and credentials between items.
 static BUCKETS: Mutex<BTreeMap<String, Arc<Bucket>>> = Mutex::new(BTreeMap::new());
@@ -61,10 +64,15 @@ impl<'a> BucketTarget<'a> {
             let checksum = format!("{:016x}", hash(text));
             (Attribute::Metadata(name.into()), checksum)
         });
+        let name: Vec<u8> = submitted_name(item)
+            .bytes()
+            .take(INPUT_NAME_BYTES_MAX)
+            .collect();
+        let name = (Attribute::Metadata(INPUT_NAME.into()), hex::encode(name));
         Ok(Self {
             attempt,
             bucket: Arc::clone(&buckets[url]),
-            origin: origin.into_iter().collect(),
+            origin: origin.into_iter().chain([name]).collect(),
         })
     }
 
@@ -111,15 +119,25 @@ impl<'a> BucketTarget<'a> {
             let name = Attribute::Metadata(name.into());
             existing.attributes.get(&name) == self.origin.get(&name)
         });
+        let owner = existing
+            .attributes
+            .get(&Attribute::Metadata(INPUT_NAME.into()));
+        let owner = owner.and_then(|name| hex::decode(name.as_bytes()).ok());
         if has_content(existing, from).await? {
             return Ok(None);
         }
         if is_same_run && !is_same_input {
-            let reason = "the object is the result of another file of the same submission; give each file a result of its own, \
-                 for example by {out}.jpg instead of {out.}.jpg";
-            bail!(Conflict(reason.to_owned()));
+            let owner = owner
+                .map(|name| format!(", {}", String::from_utf8_lossy(&name)))
+                .unwrap_or_default();
+            bail!(Conflict(format!(
+                "the object is the result of another file of the same submission{owner}; give each file a result of its own, \
+     for example by {{out}}.jpg instead of {{out.}}.jpg"
+            )));
         }
-        if !is_same_item && !self.attempt.run.replace {
+        if !is_same_item
+            && (!self.attempt.run.replace || self.attempt.run.spares == Spared::Everything)
+        {
             let reason = "the object already exists with different content; add `replace: true` to the stage to \
                 replace such objects";
             bail!(Conflict(reason.to_owned()));

@@ -17,7 +17,7 @@ use super::bucket::BucketTarget;
 use super::container::is_ephemeral;
 use super::publish::{Conflict, publish, refuse};
 use super::sync_group::Member;
-use super::{Attempt, within};
+use super::{Attempt, output_name, within};
 use crate::clock;
 use crate::protocol::source::{Output, is_held};
 
@@ -43,7 +43,7 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
     let dir = attempt.dir.path().join("out");
     match response_text {
         Some(text) if text.len() as u64 <= INLINE_BYTES_MAX && attempt.run.publish.is_none() => {
-            let (name, size) = (attempt.named().to_owned(), text.len() as u64);
+            let (name, size) = (output_name(attempt.item).to_owned(), text.len() as u64);
             return Ok(vec![File {
                 name,
                 size,
@@ -51,7 +51,7 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
                 ..File::default()
             }]);
         }
-        Some(text) => fs::write(within(&dir, attempt.named())?, text)?,
+        Some(text) => fs::write(within(&dir, output_name(attempt.item))?, text)?,
         None => {}
     }
     let mut paths = Vec::new();

@@ -12,6 +12,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use queue::Item;
 use queue::name::encoded_path;
+use queue::pipeline::Spared;
 use rustix::fs::{CWD, RenameFlags, XattrFlags, getxattr, link, rename, renameat_with, setxattr};
 use rustix::io::Errno;
 
@@ -41,6 +42,13 @@ pub(super) fn refuse(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<bo
     if same_content(from, to)? {
         return Ok(true);
     }
+    if is_spared_input(attempt, to) {
+        bail!(Conflict(format!(
+            "{} is an input of this call, and was not overwritten; publish to another directory or name, leave the file \
+         out with --exclude, or add `replace: true` to the stage",
+            to.display()
+        )));
+    }
     if attempt.run.replace
         && let Some(other) = other_input(attempt, to)
     {
@@ -53,8 +61,11 @@ pub(super) fn refuse(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<bo
     if may_replace(attempt, to) {
         return Ok(false);
     }
+    let owner = other_input(attempt, to)
+        .map(|other| format!(", the result of {other},"))
+        .unwrap_or_default();
     bail!(Conflict(format!(
-        "{} already exists with different content; add `replace: true` to the stage to replace such \
+        "{}{owner} already exists with different content; add `replace: true` to the stage to replace such \
          files",
         to.display()
     )))
@@ -68,7 +79,12 @@ fn may_replace(attempt: &Attempt<'_>, to: &Path) -> bool {
             .ok()
             .is_some_and(|it| clock::changed_at(&it) >= attempt.item.created_at)
     };
-    attempt.run.replace || (attempt.item.crashes > 0 && is_new())
+    let replaces = attempt.run.replace && attempt.run.spares != Spared::Everything;
+    (replaces || (attempt.item.crashes > 0 && is_new())) && !is_spared_input(attempt, to)
+}
+
+fn is_spared_input(attempt: &Attempt<'_>, to: &Path) -> bool {
+    attempt.run.spares != Spared::Nothing && attempt.source.is_input(to)
 }
 
 /// Moves an output to the directory of the results, in one step. Returns its encoded path.
@@ -164,7 +180,7 @@ fn other_input(attempt: &Attempt<'_>, published: &Path) -> Option<String> {
 
 /// The value of the attribute [`ORIGIN`]. `run --each` looks after the names of its results itself.
 fn origin(attempt: &Attempt<'_>) -> Option<String> {
-    let is_needed = attempt.run.replace && attempt.run.inputs.is_none();
+    let is_needed = attempt.run.inputs.is_none();
     is_needed.then(|| format!("{}\n{}", attempt.item.run, submitted_name(attempt.item)))
 }
 

@@ -9,12 +9,17 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use crate::worker::attempt::ItemPaths;
+use queue::name::decoded_path;
+use queue::pipeline::Stage;
+use queue::{File, Item};
+
+use super::output_directory;
+use crate::worker::attempt::{ItemPaths, output_name};
 
 /// The outputs that the command of one file names.
 #[derive(Debug)]
-pub(super) struct NamedOutputs {
-    paths: Vec<PathBuf>,
+pub(crate) struct NamedOutputs {
+    pub(crate) paths: Vec<PathBuf>,
     /// Each of them is a result. Otherwise some may be files that the command removes again.
     are_all_results: bool,
 }
@@ -22,15 +27,28 @@ pub(super) struct NamedOutputs {
 // === impl NamedOutputs ===
 
 impl NamedOutputs {
-    pub(super) fn new(command: &[String], item_paths: &ItemPaths<'_>) -> Self {
+    pub(crate) fn new(command: &[String], item_paths: &ItemPaths<'_>) -> Self {
         Self {
             paths: item_paths.named_outputs(command),
             are_all_results: !command_quoting::has_program(command),
         }
     }
 
+    /// The outputs that an item's command names, at the paths to which they are published.
+    pub(crate) fn of_item(stage: &Stage, item: &Item) -> Self {
+        let output_dir = &shown_directory(stage);
+        let paths = ItemPaths {
+            item,
+            input: &decoded_path(item.input_name()),
+            input_dir: Path::new(""),
+            output: &output_dir.join(decoded_path(output_name(item))),
+            output_dir,
+        };
+        Self::new(stage.run.as_ref().map_or(&[], |run| &run.command), &paths)
+    }
+
     /// The named outputs that are not among the written files, also under a longer name.
-    pub(super) fn missing(&self, written: &[PathBuf]) -> Vec<&Path> {
+    pub(crate) fn missing(&self, written: &[PathBuf]) -> Vec<&Path> {
         let mut found = BTreeSet::new();
         let mut others = Vec::new();
         for file in written {
@@ -58,9 +76,35 @@ impl NamedOutputs {
     }
 
     /// Whether there are outputs, and all of them are among `existing`.
-    pub(super) fn are_among(&self, existing: &BTreeSet<PathBuf>) -> bool {
+    pub(crate) fn are_among(&self, existing: &BTreeSet<PathBuf>) -> bool {
         !self.paths.is_empty() && self.paths.iter().all(|path| existing.contains(path))
     }
+}
+
+/// The first output that the command of a finished item names, and that is not among its `files`.
+pub(crate) fn missing_output(stage: &Stage, item: &Item, files: &[File]) -> Option<PathBuf> {
+    let directory = shown_directory(stage);
+    let written: Vec<_> = files
+        .iter()
+        .map(|file| directory.join(decoded_path(&file.name)))
+        .collect();
+    NamedOutputs::of_item(stage, item)
+        .missing(&written)
+        .first()
+        .map(PathBuf::from)
+}
+
+/// The warning for a command that has not written this output, or any.
+pub(crate) fn not_written(subject: &str, output: Option<&Path>) -> String {
+    let output = output.unwrap_or(Path::new("{out} or another file in {out_dir}"));
+    format!(
+        "{subject}: the command has succeeded, but did not write {}",
+        output.display()
+    )
+}
+
+fn shown_directory(stage: &Stage) -> PathBuf {
+    output_directory(stage).unwrap_or_else(|| "{out_dir}".into())
 }
 
 fn begins_with(path: &Path, beginning: &Path) -> bool {
@@ -69,7 +113,7 @@ fn begins_with(path: &Path, beginning: &Path) -> bool {
 }
 
 /// The named outputs for which there is a file or directory on the disk.
-pub(super) fn existing<'a>(outputs: impl Iterator<Item = &'a NamedOutputs>) -> BTreeSet<PathBuf> {
+pub(crate) fn existing<'a>(outputs: impl Iterator<Item = &'a NamedOutputs>) -> BTreeSet<PathBuf> {
     let named: BTreeSet<&PathBuf> = outputs.flat_map(|outputs| &outputs.paths).collect();
     let dirs: BTreeSet<&Path> = named.iter().filter_map(|path| path.parent()).collect();
     let mut existing = BTreeSet::new();
