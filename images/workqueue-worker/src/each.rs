@@ -3,6 +3,7 @@
 //! The queue is in the directory of the outputs, so a second call continues where the first one ended.
 
 mod joblog;
+mod own_edits;
 mod owners;
 mod plan;
 pub(crate) mod previous_runs;
@@ -25,6 +26,7 @@ use queue::pipeline::{Pipeline, Retry, Run, Stage};
 use queue::{Content, File, Item, Outcome, State};
 
 use self::joblog::JobLog;
+pub(crate) use self::own_edits::OwnEdits;
 pub(crate) use self::owners::EachSource;
 pub(crate) use self::plan::Planned;
 use crate::config::RunArgs;
@@ -69,6 +71,7 @@ pub(crate) struct Each {
     pub(crate) display: Arc<Display>,
     /// Hashes of the ids of all inputs that were found, also of those that are left out.
     known: Mutex<BTreeSet<u64>>,
+    pub(crate) own_edits: OwnEdits,
     progress: Mutex<Progress>,
     /// Some files or directories could not be read.
     has_unreadable: AtomicBool,
@@ -149,6 +152,7 @@ impl Each {
             notify: args.notify.clone(),
             display,
             known: Mutex::default(),
+            own_edits: OwnEdits::default(),
             progress: Mutex::default(),
             has_unreadable: AtomicBool::new(false),
             has_lost_output: AtomicBool::new(false),
@@ -315,7 +319,10 @@ impl Each {
                 self.display
                     .message(&format!("{name} failed: {cause}{next}"));
             }
-            Outcome::Done(files) => self.warn_of_missing_outputs(item, name, files),
+            Outcome::Done(files) => {
+                self.warn_of_missing_outputs(item, name, files);
+                self.note_own_edit(item);
+            }
             Outcome::Released => {}
         }
         self.log_job(item, finished);

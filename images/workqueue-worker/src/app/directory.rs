@@ -25,7 +25,7 @@ use crate::each::previous_runs::{
     command_since, compare_with_known, count_others, forget_others, name_crashing_items,
     obsolete_outputs, was_killed,
 };
-use crate::each::{Each, EachSource, Planned, STATE};
+use crate::each::{Each, EachSource, OwnEdits, Planned, STATE};
 use crate::protocol::outcome::RunOutcome;
 use crate::protocol::reply::AskError;
 use crate::rerun::outputs::OutputCheck;
@@ -91,7 +91,7 @@ struct Waiting {
     progressed_at: Instant,
 }
 
-pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
+pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
     if !each.dry_run {
         // The directory gets the usual permissions. The directory of the queue, which is made later, has fewer.
         std::fs::create_dir_all(&each.output)?;
@@ -105,6 +105,9 @@ pub(super) fn run(loaded: &Loaded<Args>, each: Each) -> Result<ExitCode> {
     } else {
         std::path::absolute(&loaded.args.state)?
     };
+    if !each.dry_run || each.prunes {
+        each.own_edits = OwnEdits::load(&state)?;
+    }
     if each.dry_run {
         planned.iter().try_for_each(|planned| each.show(planned))?;
         if each.prunes && state.is_dir() {

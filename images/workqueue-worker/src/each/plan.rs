@@ -128,9 +128,20 @@ impl Each {
     /// Gives a file another id if its content differs from that of the known file with its id.
     pub(super) fn distinguish(&self, planned: &mut Planned, known: Fingerprint) {
         let path = self.path(planned);
-        if let Input::File { content, .. } = &mut planned.input
-            && let Some(id) = content.distinguish(&path, &planned.id, known)
-        {
+        let Input::File { content, .. } = &mut planned.input else {
+            return;
+        };
+        let id = match self.own_edits.get(&planned.id) {
+            Some(edit)
+                if content
+                    .distinguish(&path, &planned.id, edit.result)
+                    .is_none() =>
+            {
+                Some(edit.item.clone())
+            }
+            _ => content.distinguish(&path, &planned.id, known),
+        };
+        if let Some(id) = id {
             let mut current = self.known.lock();
             current.remove(&hash(&planned.id));
             current.insert(hash(&id));
@@ -140,10 +151,31 @@ impl Each {
 
     /// Notes that this version of an input exists, and returns its id.
     fn register(&self, name: &str, version: &str) -> ItemId {
-        // Another command makes other outputs.
-        let id = item_id(name, &format!("{version} {}", self.command_in_ids));
+        let id = self.plain_id(name, version);
         self.known.lock().insert(hash(&id));
-        id.into()
+        id
+    }
+
+    fn plain_id(&self, name: &str, version: &str) -> ItemId {
+        // Another command makes other outputs.
+        item_id(name, &format!("{version} {}", self.command_in_ids)).into()
+    }
+
+    /// Keeps the next call from taking a change that the item's command has made for a new version of its input.
+    pub(super) fn note_own_edit(&self, item: &Item) {
+        let path = self.input.join(decoded_path(item.input_name()));
+        // Rows have no file here, and a command may remove its input.
+        let Ok(metadata) = fs::metadata(&path) else {
+            return;
+        };
+        let status = FileStatus::from(&metadata);
+        let plain_id = self.plain_id(item.input_name(), &status.version());
+        if let Err(error) = self.own_edits.record(item, &path, &plain_id, status.stamp) {
+            self.display.message(&format!(
+                "{error:#}; the next call may process {} again",
+                path.display()
+            ));
+        }
     }
 
     fn row(&self, index: usize) -> &Row {

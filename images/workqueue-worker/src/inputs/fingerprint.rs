@@ -105,7 +105,7 @@ impl FileContent {
         let digest = if known.stamp == self.stamp {
             known.digest
         } else {
-            Digest::read(path).ok()?
+            self.digest.or_else(|| Digest::read(path).ok())?
         };
         self.digest = Some(digest);
         let (name, version) = id.rsplit_once('@')?;
