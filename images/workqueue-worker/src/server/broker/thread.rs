@@ -127,7 +127,8 @@ impl QueueThread {
         let send = Box::new(move |request| broker_of_notifier.send(request));
         let mut thread = Self {
             store,
-            clock: QueueClock::starting_at(queue.now()),
+            // Opening takes time, and the times of outputs are compared with this clock.
+            clock: QueueClock::starting_at(queue.now().max(clock::now())),
             queue,
             closed: None,
             other_pipeline: None,
