@@ -65,7 +65,7 @@ pub(crate) struct Queued {
     call: Call,
     state: PathBuf,
     ledger: Ledger,
-    /// For `--prune`: the items of inputs that no longer exist.
+    /// For `--prune`, `--again` and `--from`: the items of inputs that no longer exist.
     orphans: HashSet<ItemId>,
     deps: Arc<Deps>,
     dep_changes: DepChanges,
@@ -129,13 +129,14 @@ impl Make {
         };
         command.explain_prune(&self.pipeline);
         command.settle_withheld(&mut self.inputs).await?;
-        let orphans = if self.args.prune {
+        let repeats = self.args.again || self.args.from.is_some();
+        let orphans = if self.args.prune || repeats {
             self.ledger.orphans(&self.inputs.files)?
         } else {
             HashSet::new()
         };
 
-        let is_forced = self.args.again || self.args.from.is_some() || !orphans.is_empty();
+        let is_forced = repeats || !orphans.is_empty();
         if !is_forced
             && !self.inputs.is_incomplete()
             && let Some(success) = self.last_call.success_if_same()

@@ -101,3 +101,28 @@ fn save(path: &Path, fingerprints: &[Fingerprint]) -> io::Result<()> {
     }
     file.flush()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::inputs::walk::FileStatus;
+
+    #[test]
+    fn a_large_file_is_read_once_even_if_it_is_new() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("model");
+        let is_read = || {
+            let mut cache = DigestCache::load(dir.path().join("cache"));
+            cache
+                .digest(&path, FileStatus::from(&path.metadata().unwrap()).stamp)
+                .unwrap();
+            cache.save().unwrap();
+            cache.has_read()
+        };
+        fs::write(&path, vec![1; LARGE_BYTES as usize]).unwrap();
+        assert!(is_read());
+        assert!(!is_read());
+        fs::write(&path, "other").unwrap();
+        assert!(is_read());
+    }
+}

@@ -92,6 +92,20 @@ pub(crate) fn program(args: &[&str]) -> Command {
     child::command(PROGRAM, &[&ports, args].concat())
 }
 
+/// Sends a signed request to an S3 server. `path` begins with the bucket.
+pub(crate) fn call_store(store: SocketAddr, method: &str, path: &str, text: &str) {
+    let output = testing::needs::command("curl")
+        .args(["--silent", "--fail-with-body", "--noproxy", "*"])
+        .args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "any:any"])
+        .args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"])
+        .args(["--header", "content-type: text/plain"])
+        .args(["--request", method, "--data-binary", text])
+        .arg(format!("http://{store}/{path}"))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
 /// The last line of what was printed, and the exit code.
 pub(crate) fn summary(output: &Output) -> (String, Option<i32>) {
     let text = String::from_utf8_lossy(&output.stdout);

@@ -10,7 +10,9 @@ use testing::readme::examples_of_page;
 use testing::server::{Request, Server, respond};
 use testing::{http, seaweed, wait};
 
-use crate::harness::{CREDENTIALS, Dir, PROGRAM, Served, program, summary};
+use crate::harness::{
+    CREDENTIALS, Dir, PROGRAM, Served, assert_says, call_store, program, summary,
+};
 
 #[test]
 fn commands_of_the_manual_page_print_what_it_shows() {
@@ -288,5 +290,49 @@ fn the_openapi_document_has_what_generators_of_clients_need() {
             body["content"]["application/octet-stream"]["schema"]["format"],
             "binary"
         );
+    }
+}
+
+#[test]
+fn outputs_in_a_bucket_are_no_inputs_even_for_a_queue_that_has_forgotten_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
+        return;
+    };
+    let bucket = seaweed::own_bucket();
+    for key in ["a", "parts/mine"] {
+        call_store(
+            ([127, 0, 0, 1], port).into(),
+            "PUT",
+            &format!("{bucket}/p/{key}"),
+            "text",
+        );
+    }
+    let mut served = Served::new(&format!(
+        "stages: {{copy: {{run: [cp, '{{in}}', '{{out}}'], publish: 's3://{bucket}/p/parts', replace: true}}}}"
+    ));
+    served.env = CREDENTIALS.into();
+    served.env.push((
+        "AWS_ENDPOINT_URL",
+        format!("http://127.0.0.1:{port}").leak(),
+    ));
+
+    for state in ["first", "second"] {
+        let _queue = served.start("run", state, &[]);
+        let mut submit = program(&[
+            "submit",
+            "--wait",
+            "--prune",
+            "--url",
+            &served.url(),
+            &format!("s3://{bucket}/p"),
+        ]);
+        let output = submit.envs(served.env.iter().copied()).output().unwrap();
+        assert_eq!(
+            summary(&output),
+            ("done=2 dead=0 cancelled=0 left=0".to_owned(), Some(0)),
+            "{output:?}"
+        );
+        assert_says(&output, "--prune does not work in buckets");
     }
 }

@@ -1,5 +1,10 @@
 //! `make`: a pipeline in one command.
 
+mod added_stages;
+mod bystanders;
+mod deps;
+mod user_files;
+
 use std::fs;
 use std::process::{Command, Output};
 
@@ -30,7 +35,7 @@ fn project() -> Dir {
 }
 
 fn command(dir: &Dir, flags: &[&str]) -> Command {
-    let mut call = program(&["make", "--config", "pipeline.yml", "in"]);
+    let mut call = program(&["make", "in"]);
     call.args(flags)
         .current_dir(dir.path(""))
         .env("PATH", "/usr/bin:/bin");
@@ -48,6 +53,28 @@ fn make(dir: &Dir, flags: &[&str], code: i32, expected: &[&str]) -> Output {
     starts.sort_unstable();
     assert_eq!(starts, expected, "{output:?}");
     output
+}
+
+/// Runs `make` with these words as its only arguments, and checks its exit code.
+#[track_caller]
+fn call(dir: &Dir, arguments: &str, code: i32) -> Output {
+    let mut call = program(&["make"]);
+    call.args(arguments.split_whitespace())
+        .current_dir(dir.path(""))
+        .env("PATH", "/usr/bin:/bin");
+    let output = call.output().unwrap();
+    assert_eq!(output.status.code(), Some(code), "{arguments}: {output:?}");
+    output
+}
+
+/// Writes a pipeline. Each stage has a name, a shell command and further keys, and notes its name in `starts`.
+fn write_stages(dir: &Dir, stages: &[(&str, &str, &str)]) {
+    let mut text = "stages:\n".to_owned();
+    for (name, script, keys) in stages {
+        text +=
+            &format!("  {name}: {{run: [sh, -c, 'echo {name} >> starts; {script}'], {keys}}}\n");
+    }
+    dir.write("pipeline.yml", &text);
 }
 
 fn dry_run(dir: &Dir, flags: &[&str]) -> String {
@@ -207,4 +234,42 @@ fn replaced_results_expire_and_current_ones_do_not() {
     assert!(counts[0] > 0);
     assert_eq!(counts, [counts[0]; 4]);
     make(&dir, &[], 0, &[]);
+}
+
+#[test]
+fn the_first_attempt_shows_its_whole_output_and_the_flag_limits_the_attempts() {
+    let dir = project();
+    write_stages(
+        &dir,
+        &[("job", "echo cause; echo usage; false", "retry: {base: 1ms}")],
+    );
+    let output = make(
+        &dir,
+        &["--include", "a", "--max-attempts", "2"],
+        1,
+        &["job", "job"],
+    );
+    assert_says(&output, "retrying\ncause\nusage\n");
+}
+
+#[test]
+fn results_from_before_a_forced_call_do_not_return() {
+    for flags in [&["--again"][..], &["--from", "text"]] {
+        let dir = project();
+        dir.write("pipeline.yml", &PIPELINE.replace(", publish: texts", ""));
+        dir.write("other/a", "o");
+        call(&dir, "other", 0);
+        make(&dir, &[], 0, &["a", "b", "report"]);
+        dir.write("text.sh", &SCRIPT.replace("A-Z", "b-z"));
+        dir.write("in/a", "x");
+        fs::remove_file(dir.path("in/b")).unwrap();
+        make(&dir, flags, 0, &["a", "report"]);
+
+        dir.write("in/a", "a");
+        dir.write("in/b", "b");
+        make(&dir, &[], 0, &["a", "b", "report"]);
+        assert_eq!(dir.files("out")["all"], "bc");
+        assert_says(&call(&dir, "other", 0), "text: 0 ran");
+        make(&dir, &[], 0, &["report"]);
+    }
 }

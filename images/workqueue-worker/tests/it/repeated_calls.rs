@@ -128,6 +128,18 @@ fn obsolete_outputs_are_named_and_only_unchanged_ones_are_pruned() {
 
         job.served.dir.write("in/out/a02", "x\n");
         job.served.dir.write("in/out/own", "y");
+        if command != "submit" {
+            let listed = String::from_utf8(job.call(&["--dry-run", "--prune"], 0).stdout).unwrap();
+            let doomed: Vec<_> = listed
+                .lines()
+                .filter(|line| line.starts_with("would delete: "))
+                .collect();
+            assert!(
+                matches!(doomed[..], [line] if line.ends_with("in/out/a01")),
+                "{listed}"
+            );
+            assert_eq!(job.outputs().len(), 4);
+        }
         assert_says(
             &job.call(&["--prune"], 0),
             "a02 is obsolete, but has changed",
@@ -230,4 +242,127 @@ fn a_timeout_fails_the_attempt_and_reruns_no_finished_file() {
     );
     assert_says(&output, "b failed: stopped after the timeout of 100ms\n");
     assert_says(&output, "1 ran, 1 skipped");
+}
+
+#[test]
+fn a_changed_output_is_named_and_stays_until_again() {
+    for command in COMMANDS {
+        let job = Job::new(command, COPY);
+        job.write("a", "1");
+        job.write("b", "2");
+        job.call(&[], 0);
+        // The first call of `run --each` records no digests.
+        let edited = if command == "run" { "xx" } else { "x" };
+        job.served.dir.write("in/out/a", edited);
+        job.served.dir.write("in/out/b", "2");
+        let output = job.call(&[], 0);
+        assert_says(
+            &output,
+            "in/out/a\nleft as found: 1 changed output. To restore",
+        );
+        assert_eq!(job.outputs()[0], format!("a={edited}"));
+        job.call(&["--again"], 0);
+        assert_eq!(job.outputs(), ["a=1", "b=2"]);
+    }
+}
+
+#[test]
+fn a_command_without_an_output_causes_a_warning_in_every_call() {
+    for command in COMMANDS {
+        let job = Job::new(command, "true");
+        job.write("a", "1");
+        for _ in 0..2 {
+            let output = job.call(&[], 0);
+            assert_says(&output, "the command has succeeded, but did not write ");
+            assert_says(&output, "in/out/a\n");
+        }
+    }
+}
+
+#[test]
+fn a_reverted_input_does_not_keep_its_result_from_before_again() {
+    for command in COMMANDS {
+        let job = Job::new(command, r#"echo old > "$2$(cat "$1")""#);
+        job.write("a", "1");
+        job.call(&[], 0);
+        job.served.dir.write(
+            "job.sh",
+            r#"echo new > "$2$(cat "$1")"; echo >> "$0.starts""#,
+        );
+        job.write("a", "2");
+        job.call(&["--again"], 0);
+        job.write("a", "1");
+        job.call(&[], 0);
+        job.call(&[], 0);
+        assert_eq!(job.outputs(), ["a1=new", "a2=new"], "{command}");
+        assert_eq!(job.starts(), 2, "{command}");
+    }
+}
+
+#[test]
+fn submit_does_not_prune_the_outputs_for_other_metadata() {
+    let job = Job::new("submit", COPY);
+    job.edit_pipeline("{out}", "{out}{meta.size}");
+    job.write("a", "1");
+    job.call(&["--meta", "size=S"], 0);
+    job.call(&["--meta", "size=L", "--prune"], 0);
+    assert_eq!(job.outputs(), ["aL=1", "aS=1"]);
+}
+
+#[test]
+fn unrecorded_files_among_the_outputs_are_reported_or_taken() {
+    for (command, replace) in [("make", "true"), ("submit", "true"), ("submit", "false")] {
+        let job = Job::new(command, r#"cp "$1" "$2.bak""#);
+        job.edit_pipeline("true", replace);
+        job.write("a", "1");
+        job.call(&[], 0);
+        job.write("out/mine", "2");
+        let output = job.call(&[], 0);
+        assert_says(&output, "left out: in/out/mine");
+        assert_says(&output, "not recorded as outputs: 1 file.");
+        if command == "submit" {
+            job.call(&["--include-unrecorded"], 0);
+            job.call(&["--include-unrecorded"], 0);
+            assert_eq!(job.outputs(), ["a.bak=1", "mine=2", "out/mine.bak=2"]);
+        }
+    }
+}
+
+#[test]
+fn the_hint_for_a_failed_file_does_not_rerun_the_others() {
+    let job = Job::new("submit", "exit 65");
+    job.write("a", "1");
+    job.call(&[], 1);
+    assert_says(&job.call(&[], 1), "To retry, use `requeue`\n");
+}
+
+#[test]
+fn a_command_that_edits_its_input_runs_once_for_each_version() {
+    let job = Job::new(
+        "run",
+        r#"cp -p "$1" "$2"; tr 1-8 2-9 < "$2" > "$1"; touch -r "$2" "$1""#,
+    );
+    for (text, edited) in [("1", "2"), ("5", "6")] {
+        job.write("a", text);
+        for _ in 0..3 {
+            job.call(&[], 0);
+            assert_eq!(job.served.dir.files("in")["a"], edited);
+        }
+    }
+}
+
+#[test]
+fn prune_works_after_the_output_directory_was_moved() {
+    let job = Job::new("run", r#"split -l1 -d "$1" "$2""#);
+    for text in ["1\n2\n", "3\n"] {
+        job.write("a", text);
+        job.call(&[], 0);
+    }
+    let dir = &job.served.dir;
+    fs::rename(dir.path("in/out"), dir.path("moved")).unwrap();
+    let mut call = job.command(&[
+        "--prune", "--each", "in", "moved", "--", "sh", "job.sh", "{in}", "{out}",
+    ]);
+    assert_says(&call.output().unwrap(), "0 ran");
+    assert_eq!(Vec::from_iter(dir.files("moved").into_keys()), ["a00"]);
 }

@@ -19,9 +19,11 @@ use testing::rng::{Rng, seeds};
 use testing::{Child, http, seaweed, wait};
 
 use self::stages::Stages;
-use crate::harness::{CREDENTIALS, Dir, Served, program};
+use crate::harness::{CREDENTIALS, Dir, Served, call_store, program};
 
 const NAMES: [&str; 4] = ["a9", "a10", "b", "c"];
+/// A file of the user in the output directory.
+const BYSTANDER: &str = "notes";
 const ROUNDS: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
@@ -106,16 +108,12 @@ impl Project {
             }
             (Kind::Objects(store), _) => {
                 let method = version.map_or("DELETE", |_| "PUT");
-                let output = testing::needs::command("curl")
-                    .args(["--silent", "--fail-with-body", "--noproxy", "*"])
-                    .args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "any:any"])
-                    .args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"])
-                    .args(["--header", "content-type: text/plain"])
-                    .args(["--request", method, "--data-binary", &text])
-                    .arg(format!("http://{store}/bucket/{}/{name}", self.seed))
-                    .output()
-                    .unwrap();
-                assert!(output.status.success(), "{output:?}");
+                call_store(
+                    store,
+                    method,
+                    &format!("bucket/{}/{name}", self.seed),
+                    &text,
+                );
             }
         }
     }
@@ -255,7 +253,11 @@ impl Installation {
     fn delete_outputs(&self, rng: &mut Rng) {
         let dir = &self.served.dir;
         let deletes_all = rng.one_in(2);
-        for name in dir.files("out").into_keys() {
+        for name in dir
+            .files("out")
+            .into_keys()
+            .filter(|name| name != BYSTANDER)
+        {
             if deletes_all || rng.one_in(2) {
                 eprintln!("deleting the output {name}");
                 fs::remove_file(dir.path("out").join(name)).unwrap();
@@ -285,6 +287,10 @@ fn check(seed: u64, kind: Kind, mode: Mode) {
     project.set("a9", Some(0));
     project.set("a10", Some(0));
     let mut installation = Installation::new(mode);
+    installation
+        .served
+        .dir
+        .write(&format!("out/{BYSTANDER}"), "mine");
 
     for round in 0..ROUNDS {
         if round > 0 && mode != Mode::Each {
@@ -302,9 +308,14 @@ fn check(seed: u64, kind: Kind, mode: Mode) {
             installation.delete_outputs(&mut rng);
         }
 
-        let flags = rng.one_in(5).then_some("--again");
+        let mut flags = Vec::from_iter(rng.one_in(5).then_some("--again"));
+        // `submit` refuses the flag if no stage publishes.
+        flags.extend((mode == Mode::Each || mode.is_make()).then_some("--prune"));
+        let inputs = project.dir.files("");
         eprintln!("call with {flags:?}");
-        let mut outputs = installation.finish(&project, flags.as_slice());
+        let mut outputs = installation.finish(&project, &flags);
+        assert_eq!(outputs[BYSTANDER], "mine");
+        assert_eq!(project.dir.files(""), inputs);
         let scratch_mode = if mode == Mode::Each {
             mode
         } else {

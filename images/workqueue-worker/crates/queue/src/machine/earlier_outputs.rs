@@ -12,8 +12,9 @@ use super::{
     File, IDS_MAX, Item, Published, PublishedFile, PublishedQuery, Reply, State, Transaction, key,
     write,
 };
+use crate::exact::hide_spelling;
 use crate::id::{ItemId, RunName};
-use crate::item::Meta;
+use crate::item::{Content, Meta};
 use crate::name::hash;
 
 /// The last publication of a file by any version of one input, or by any `reduce` of one series.
@@ -209,7 +210,18 @@ impl Transaction<'_> {
         if output.variant.is_none() {
             let is_same_series =
                 !series.is_empty() && self.run(&root.run)?.is_some_and(|run| run.series == series);
-            if is_same_series || earlier.as_ref().map(variant_of) == variant {
+            let is_row = root
+                .origin
+                .as_ref()
+                .is_some_and(|origin| origin.variant.is_some());
+            let earlier_variant = earlier.and_then(|it| {
+                if is_row {
+                    variant_of_row(it)
+                } else {
+                    Some(variant_of(&it))
+                }
+            });
+            if is_same_series || earlier_variant == variant {
                 // The proof must outlive the earlier item.
                 output.variant.clone_from(&variant);
                 let key = key::output(&input_of(root), &output.file.directory, &output.file.name);
@@ -267,6 +279,28 @@ fn variant_of(root: &Item) -> String {
         Some(variant) => variant.clone(),
         None => meta_variant(&root.meta),
     }
+}
+
+/// The variant of a row that 5867c7e4 has submitted: its metadata without the columns, which its text has too.
+fn variant_of_row(mut row: Item) -> Option<String> {
+    if let Some(variant) = row.origin.and_then(|origin| origin.variant) {
+        return Some(variant);
+    }
+    let Content::Text(text) = &row.files.first()?.content else {
+        return None;
+    };
+    hide_spelling(&mut row.meta);
+    if row
+        .meta
+        .get("line")
+        .is_some_and(|line| line.as_str() == text.strip_suffix('\n'))
+    {
+        row.meta.remove("line");
+    } else {
+        let columns: Meta = serde_json::from_str(text).ok()?;
+        row.meta.retain(|name, _| !columns.contains_key(name));
+    }
+    Some(meta_variant(&row.meta))
 }
 
 /// The default `variant` of an item with this metadata.

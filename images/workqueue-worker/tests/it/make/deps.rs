@@ -1,0 +1,106 @@
+//! `deps`: further files on which a stage depends.
+
+use std::fs;
+
+use super::{dry_run, make, write_stages};
+use crate::harness::{Dir, Served, assert_says};
+
+fn project(script: &str) -> Dir {
+    let dir = Dir::new();
+    dir.write("in/a", "a");
+    dir.write("ref/1.fa", "1");
+    write_stages(
+        &dir,
+        &[
+            ("trim", "cp {in} {out}", ""),
+            (
+                "map",
+                script,
+                "needs: [trim], deps: [./ref/*.fa], publish: out",
+            ),
+        ],
+    );
+    dir
+}
+
+#[test]
+fn only_other_content_reruns_the_stage_and_a_dry_run_names_the_file() {
+    let dir = project("cat {in} ref/*.fa > {out}");
+    make(&dir, &[], 0, &["map", "trim"]);
+    dir.write("ref/1.fa", "1");
+    dir.write("ref/notes", "");
+    make(&dir, &[], 0, &[]);
+
+    for (name, change, expected) in [
+        ("ref/1.fa", "has changed", "ax"),
+        ("ref/2.fa", "was added", "axx"),
+    ] {
+        dir.write(name, "x");
+        assert_eq!(dry_run(&dir, &[]), format!("map: a ({name} {change})\n"));
+        make(&dir, &[], 0, &["map"]);
+        assert_eq!(dir.files("out")["a"], expected);
+    }
+
+    let moved = Dir::new();
+    fs::remove_dir(moved.path("in")).unwrap();
+    fs::rename(dir.path(""), moved.path("")).unwrap();
+    make(&moved, &[], 0, &[]);
+    fs::remove_dir_all(moved.path("ref")).unwrap();
+    moved.write("in/b", "b");
+    assert_says(
+        &make(&moved, &[], 2, &[]),
+        "stages.map.deps: no file matches",
+    );
+}
+
+#[test]
+fn a_change_during_the_call_fails_the_item() {
+    let dir = project("cp {in} {out}; echo 2 > ref/1.fa");
+    assert_says(
+        &make(&dir, &[], 1, &["map", "trim"]),
+        "1.fa is in `deps` and has changed",
+    );
+    make(&dir, &[], 0, &["map"]);
+}
+
+#[test]
+fn a_server_reads_the_files_before_each_submission_and_restarts_persistent_programs() {
+    let served = Served::new("");
+    let dir = &served.dir;
+    let script = dir.path("model.sh");
+    let stage =
+        "mode: persistent, stdin: in, stdout: out, deps: [model.sh], publish: out, replace: true";
+    dir.write(
+        "pipeline.yaml",
+        &format!(
+            "stages: {{infer: {{run: [sh, {}], {stage}}}}}",
+            script.display()
+        ),
+    );
+    let write_model = |text| {
+        dir.write(
+            "model.sh",
+            &format!(r#"while read -r line; do echo '{{"text": "{text}"}}'; done"#),
+        )
+    };
+    let submit = || served.ask(&["submit", "--wait", dir.path("in").to_str().unwrap()]);
+    dir.write("in/a", "a");
+    write_model("old");
+
+    let queue = served.start("run", "queue", &["-j1"]);
+    for text in ["old", "new"] {
+        write_model(text);
+        assert!(submit().status.success());
+        assert_eq!(dir.files("out")["a"], text);
+    }
+    drop(queue);
+    let _queue = served.start("run", "queue", &[]);
+    assert_says(&submit(), "already processed");
+
+    fs::remove_file(script).unwrap();
+    dir.write("in/b", "b");
+    let output = submit();
+    assert!(!output.status.success());
+    assert_says(&output, "stages.infer.deps: no file matches");
+    assert_eq!(served.items().len(), 1);
+}
