@@ -7,6 +7,7 @@ mod reader;
 use anyhow::{Result, ensure};
 
 use self::reader::Reader;
+use crate::images::main_container;
 
 const GUIDE: &str = "docs/compose.md";
 /// A restart uploads the pending lines at once.
@@ -170,4 +171,36 @@ fn workqueue_worker_readme() -> Result<()> {
 #[test]
 fn workqueue_worker_quickstart() -> Result<()> {
     after("docs/workqueue-worker/quickstart.md").map(drop)
+}
+
+#[test]
+fn workqueue_worker_with_one_image_per_stage() -> Result<()> {
+    const PAGE: &str = "docs/workqueue-worker/several-images.md";
+    let reader = Reader::new()?;
+    reader.save_files_of(PAGE)?;
+    let store = main_container("SEAWEEDFS_IMAGE", "chrislusf/seaweedfs:3.97");
+    let files = e2e::root().join("compose/log-saver");
+    reader.run(&format!(
+        "printf '%s\\n' AWS_ENDPOINT_URL=http://store:8333 AWS_ACCESS_KEY_ID=any AWS_SECRET_ACCESS_KEY=any > s3.env
+         echo 'services: {{store: {{image: \"{store}\", volumes: [\"{}:/etc/store:ro\"], ports: [\"127.0.0.1:8080:8888\"],
+           entrypoint: [weed, server, -ip=127.0.0.1, -ip.bind=0.0.0.0, -dir=/tmp, -volume.max=20,
+           -master.telemetry=false, -filer, -s3, -s3.config=/etc/store/identities.json]}}}}' > compose.override.yml
+         docker compose up -d store",
+        files.display()
+    ))?;
+    // The store shows its buckets as directories on this port.
+    let bucket = "localhost:8080/buckets/my-bucket";
+    for (name, text) in [("a.txt", "One fish, two Fish"), ("b.txt", "red")] {
+        let upload =
+            format!("echo {text} | curl -sf -o /dev/null -T - {bucket}/texts/{name} && echo saved");
+        reader.wait_for(&upload, "saved")?;
+    }
+
+    reader.follow(PAGE)?;
+    let report = reader.run(&format!("curl -sf {bucket}/results/report.txt"))?;
+    ensure!(
+        report == "./a.txt:3 different words\n./b.txt:1 different words\n",
+        "{report}"
+    );
+    Ok(())
 }

@@ -40,6 +40,8 @@ pub(super) fn images() -> Result<Vec<(&'static str, String)>> {
         ("my-app", build(&python, DJANGO)?),
         ("my-search-server", build(&python, SEARCH_SERVER)?),
         ("redis:7.2", build(&redis, REDIS)?),
+        ("debian:12-slim", redis.clone()),
+        ("alpine:3.20", build(&redis, REDIS)?),
         ("my-commands", python.clone()),
         ("python:3.12-slim", python),
     ])
