@@ -4,7 +4,6 @@ db:
   redis: true
   timeout: 2s
   cluster: true
-  disconnect_on_server_loss: true
   # Seed nodes, from which the proxy discovers the rest of the cluster.
   servers:
     - redis-0:6379

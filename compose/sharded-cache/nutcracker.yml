@@ -24,7 +24,6 @@ db:
   distribution: ketama
   timeout: 400
   auto_eject_hosts: false
-  disconnect_on_server_loss: true
   servers:
     - redis-0:6379:1 redis-0
     - redis-1:6379:1 redis-1

@@ -12,7 +12,6 @@ data:
       redis: true
       timeout: 2s
       cluster: true
-      disconnect_on_server_loss: true
       # Seed nodes, from which the proxy discovers the rest of the cluster.
       servers:
         - redis-0.redis:6379

@@ -27,7 +27,6 @@ data:
       distribution: ketama
       timeout: 400
       auto_eject_hosts: false
-      disconnect_on_server_loss: true
       servers:
         - redis-0.redis:6379:1 redis-0
         - redis-1.redis:6379:1 redis-1

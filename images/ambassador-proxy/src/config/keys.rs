@@ -118,7 +118,8 @@ pool_keys! {
     /// Give each client a dedicated connection and forward all commands unchanged. Requires one Redis server or
     /// `sentinel`.
     passthrough: Flag => passthrough,
-    /// If a request meets a lost server or `CLUSTERDOWN`, disconnect its client instead of returning an error.
+    /// If a request meets a lost server or `CLUSTERDOWN`, disconnect its client instead of returning an error, unless
+    /// that client also uses another shard. Meant for the pool of a job queue.
     disconnect_on_server_loss: Flag => disconnect_on_server_loss,
     /// Treat `servers` as seed nodes of a Redis Cluster.
     cluster: Flag => cluster,

@@ -4,6 +4,7 @@ mod backlog;
 pub(crate) mod flow;
 pub(crate) mod replies;
 pub(crate) mod session;
+pub(crate) mod shards;
 
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use self::backlog::Backlog;
 use self::flow::FlowControl;
 use self::replies::{CloseState, ReplyQueue};
 use self::session::Session;
+use self::shards::UsedShards;
 use crate::latency::TimedRequests;
 use crate::limits::{CLIENT_BYTES_MAX, OUT_BYTES_HIGH};
 use crate::memory::budget::Budget;
@@ -39,6 +41,9 @@ pub(crate) struct Client {
     pub(crate) flow: FlowControl,
     pub(crate) session: Session,
     pub(crate) continuity: Continuity,
+    pub(crate) shards: UsedShards,
+    /// Whether further bytes have arrived together with the request that is being handled.
+    pub(crate) has_more_in_buffer: bool,
     /// `None` unless the pool had `passthrough: true` when the client connected.
     pub(crate) passthrough: Option<Box<Passthrough>>,
     pub(crate) scanner: Scanner,
@@ -78,6 +83,8 @@ impl Client {
             flow: FlowControl::new(now),
             session: Session::default(),
             continuity: Continuity::default(),
+            shards: UsedShards::None,
+            has_more_in_buffer: false,
             passthrough: None,
             scanner: match protocol {
                 Protocol::Redis => Scanner::Redis(resp::RequestScan::default()),

@@ -35,6 +35,7 @@ use std::time::Duration;
 use timestamps::{MonotonicMs, MonotonicUs, WallUs};
 
 use self::clients::unblock_upstreams;
+use self::read_ahead::{YIELD_AFTER, may_yield};
 use crate::client::Client;
 use crate::client::replies::CloseState;
 use crate::connection::upstreams::Upstreams;
@@ -186,6 +187,21 @@ impl Core {
             if client.flow.blocked_upstreams().is_empty()
                 || client.replies.ending() == CloseState::Now
             {
+                continue;
+            }
+
+            if may_yield(client, &mut self.upstreams.budget) {
+                let mut blocked = client.flow.blocked_upstreams().iter();
+                if blocked.any(|&it| {
+                    self.upstreams.connections[it]
+                        .pending
+                        .others_wait(client.id)
+                }) {
+                    client.flow.store_some_replies();
+                    unblock_upstreams(client, &mut self.upstreams);
+                } else {
+                    self.slow_client_check = self.slow_client_check.min(now + YIELD_AFTER);
+                }
                 continue;
             }
 

@@ -6,6 +6,7 @@ use cache_protocol::{Protocol, ProtocolError};
 
 use crate::client::Client;
 use crate::client::replies::CloseState;
+use crate::client::shards::Lost;
 use crate::connection::dedicated::disconnect;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
@@ -79,8 +80,23 @@ pub(crate) fn fail_fragment(
     expected: ExpectedReply,
     failure: Failure,
 ) {
-    if upstreams.pool(client.pool).disconnects_after(failure)
+    fail_shared(client, upstreams, expected, failure, Lost::Absent);
+}
+
+/// Fails a request for a shared connection with an error, or by a disconnect if that harms no other shard's requests.
+#[cold]
+pub(crate) fn fail_shared(
+    client: &mut Client,
+    upstreams: &mut Upstreams,
+    expected: ExpectedReply,
+    failure: Failure,
+    lost: Lost,
+) {
+    let now = upstreams.now;
+    let pool = upstreams.pool(client.pool);
+    if pool.disconnects_after(failure)
         && !client.replies.survives_lost_server(expected.seq)
+        && client.needs_only(lost, pool, now)
     {
         return fail_by_closing(client, upstreams, expected.seq);
     }

@@ -155,6 +155,7 @@ fn forward(
     let server = upstreams
         .check_memory_budget()
         .and_then(|()| upstreams.pool(client.pool).locate(key, now));
+    client.shards.add(server);
     let sent = server.and_then(|server| {
         if matches!(kind, ReplyKind::Meta | ReplyKind::MetaQuiet) {
             let version_min = if frame.starts_with(b"ms") {
@@ -191,6 +192,9 @@ fn split(
     let mut plan = upstreams.split(client.pool, keys.iter().map(|key| key.of(frame)));
     let compat = upstreams.pool(client.pool).plan.conf.compat;
     let kind = ReplyKind::Values;
+    plan.fragments
+        .iter()
+        .for_each(|it| client.shards.add(it.server));
     if let Some(only) = plan.only(compat) {
         let server = only.server;
         upstreams.recycle_plan(plan);

@@ -248,7 +248,7 @@ impl Pool {
         tracing::warn!(target: "ambassador_proxy::routing::pool", pool, request, remedy = remedy.advice(), "{message}");
     }
 
-    /// Whether this failure of an ordinary command closes the client's connection instead of sending an error.
+    /// Whether this failure of an ordinary command may close the client's connection instead of sending an error.
     ///
     /// A pool that has never had a primary is probably misconfigured, and an error reply points that out.
     pub(crate) fn disconnects_after(&self, failure: Failure) -> bool {
@@ -257,9 +257,15 @@ impl Pool {
         disconnects && failure.is_lost_server() && failure != Failure::NoPrimary
     }
 
-    /// Whether a client is disconnected instead of getting this reply of a server.
+    /// Whether a client may be disconnected instead of getting this reply of a server.
     pub(crate) fn disconnects_after_reply(&self, reply: &[u8]) -> bool {
         self.plan.conf.disconnect_on_server_loss && is_cluster_down(reply)
+    }
+
+    /// Whether this is a `sentinel` pool that can serve nothing without its primary.
+    pub(crate) fn depends_on_one_primary(&self, now: MonotonicUs) -> bool {
+        self.plan.conf.sentinel.is_some()
+            && self.reader(ServerIndex::FIRST, 0, now) == ServerIndex::FIRST
     }
 
     /// The servers that are not ejected.

@@ -68,6 +68,7 @@ pub(crate) fn handle_requests(
             Ok(Scan::Done(length)) => {
                 client.flow.begin_request();
                 let frame = &bytes[used..used + length];
+                client.has_more_in_buffer = used + length < bytes.len();
                 let handled = match client.protocol {
                     Protocol::Redis => dispatch::handle(client, upstreams, frame),
                     Protocol::Memcache => {
@@ -75,6 +76,7 @@ pub(crate) fn handle_requests(
                         Handled::Done
                     }
                 };
+                client.has_more_in_buffer = false;
                 client.scanner.reset();
                 if handled == Handled::Later {
                     client.flow.await_replies();

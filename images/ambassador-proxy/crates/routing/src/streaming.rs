@@ -183,12 +183,13 @@ fn read_redis(
 
 /// Gets a connection to `server` for a large request alone. The reply goes to the client.
 fn open(
-    client: &Client,
+    client: &mut Client,
     upstreams: &mut Upstreams,
     server: Server,
     seq: u64,
     kind: ReplyKind,
 ) -> Result<UpstreamIndex, Failure> {
+    client.shards.add(server);
     upstreams.check_memory_budget()?;
     upstreams.check_memory_to_queue(STREAMING_BYTES)?;
     let server = server?;

@@ -29,6 +29,8 @@ pub(crate) struct FlowControl {
     has_written_ahead: bool,
     /// Whether the replies in flight are stored, instead of making their servers wait.
     stores_replies: bool,
+    /// Whether they are stored as long as that takes little memory.
+    stores_some_replies: bool,
     /// Connections to servers that are not read, because this client does not read its replies fast
     /// enough.
     blocked_upstreams: Vec<UpstreamIndex>,
@@ -207,6 +209,14 @@ impl FlowControl {
         self.stores_replies = true;
     }
 
+    pub(crate) fn store_some_replies(&mut self) {
+        self.stores_some_replies = true;
+    }
+
+    pub(crate) fn stores_some_replies(&self) -> bool {
+        self.stores_some_replies
+    }
+
     pub(crate) fn has_written_ahead(&self) -> bool {
         self.has_written_ahead
     }
@@ -219,6 +229,7 @@ impl FlowControl {
     #[inline]
     pub(crate) fn note_caught_up(&mut self) {
         self.stores_replies = false;
+        self.stores_some_replies = false;
         self.has_written_ahead = false;
     }
 

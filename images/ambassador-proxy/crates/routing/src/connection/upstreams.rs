@@ -9,6 +9,7 @@ use timestamps::{MonotonicUs, WallUs};
 use super::upstream::{PendingReply, ReplyTarget, Upstream};
 use crate::client::Client;
 use crate::client::replies::CloseState;
+use crate::client::shards::Lost;
 use crate::counters::{PoolStats, WorkerStats};
 use crate::failure::Failure;
 use crate::limits::{NEVER, STREAMING_BYTES_HIGH, UPSTREAM_BYTES_MAX, UPSTREAM_REQUESTS_MAX};
@@ -139,6 +140,14 @@ impl Upstreams {
         if up.flow.schedule_flush() {
             self.to_flush.push(upstream);
         }
+    }
+
+    /// The shard that a failure of this connection affects. A shard keeps its name in a failover.
+    pub(crate) fn lost_with(&self, upstream: UpstreamIndex) -> Lost {
+        let up = &self.connections[upstream];
+        let conf = self.pools[up.pool].as_ref().map(|pool| &pool.plan.conf);
+        let primary = conf.and_then(|conf| conf.find_primary(|it| it.label == up.server.label));
+        primary.map_or(Lost::Absent, Lost::Shard)
     }
 
     // === Requests ===

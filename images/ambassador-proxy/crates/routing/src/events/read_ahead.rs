@@ -19,6 +19,10 @@ const FIRST_BYTES: usize = 512 * 1024;
 const STALL_MAX: Duration = Duration::from_secs(4);
 /// The memory of a client that stays free for its replies.
 const REPLY_RESERVE_BYTES: usize = 16 * OUT_BYTES_HIGH;
+/// How long other clients wait for a shared connection before the replies for a long pipeline are stored.
+pub(super) const YIELD_AFTER: Duration = Duration::from_millis(10);
+/// With more unread replies than this, the client may just be a slow reader, and backpressure applies again.
+const YIELD_BYTES_MAX: usize = CLIENT_BYTES_MAX / 2;
 
 impl Core {
     /// Whether the worker should try to write to a client although its socket was full. The kernel reports free space
@@ -33,6 +37,9 @@ impl Core {
         let client = &mut self.clients[index];
         if client.flow.has_eof() || client.backlog.as_ref().is_some_and(|it| it.has_eof) {
             return false;
+        }
+        if !client.flow.blocked_upstreams().is_empty() && client.passthrough.is_none() {
+            self.slow_client_check = self.slow_client_check.min(self.upstreams.now + YIELD_AFTER);
         }
         let is_allowed = client.backlog_bytes() < allowance(client.stalled_for(self.upstreams.now));
         if is_allowed && has_memory(client, &mut self.upstreams.budget) {
@@ -102,6 +109,16 @@ impl Core {
         let due = self.upstreams.now + STEP;
         self.writer_check = self.writer_check.min(due);
     }
+}
+
+/// Whether a client with a long pipeline has the memory to store its replies, so that a shared connection is read on.
+pub(super) fn may_yield(client: &Client, budget: &mut Budget) -> bool {
+    (client.is_in_long_pipeline()
+        || client.flow.has_written_ahead()
+        || client.flow.stores_some_replies())
+        && client.passthrough.is_none()
+        && client.footprint() < YIELD_BYTES_MAX
+        && budget.has_room_to_read_ahead()
 }
 
 /// How much input may be stored for a client that has read nothing for this long.

@@ -60,7 +60,9 @@ impl Core {
         if has_replica_failed {
             up.server.set_bypassed(true);
             up.server.hooks.rejected(error);
-        } else if self.upstreams.pool(pool).disconnects_after_reply(error) {
+        } else if self.upstreams.pool(pool).disconnects_after_reply(error)
+            && (purpose.is_some() || self.needs_only_node_of(id, upstream))
+        {
             self.take_cluster_down(upstream, id, seq);
             return true;
         }
@@ -95,6 +97,16 @@ impl Core {
             }
         });
         true
+    }
+
+    fn needs_only_node_of(&mut self, id: ClientId, upstream: UpstreamIndex) -> bool {
+        let lost = self.upstreams.lost_with(upstream);
+        let now = self.upstreams.now;
+        let client = self
+            .clients
+            .get_mut(id.index)
+            .filter(|client| client.id == id);
+        client.is_some_and(|client| client.needs_only(lost, self.upstreams.pool(client.pool), now))
     }
 
     /// Disconnects the client whose request `seq` has met a cluster that is down.

@@ -7,6 +7,8 @@
 use std::sync::Arc;
 
 use super::Core;
+use crate::client::shards::UsedShards;
+use crate::config::PoolConfig;
 use crate::connection::upstream::ConnectionState;
 use crate::counters::ServerStats;
 use crate::ejection::Server;
@@ -69,6 +71,7 @@ impl Core {
     /// Gives a pool a new plan, and keeps the connections that fit the plan.
     fn replace_pool(&mut self, index: PoolIndex, plan: PoolPlan, seed: u64) {
         let old_pool = self.upstreams.pool(index);
+        let old_conf = Arc::clone(&old_pool.plan.conf);
         let keeps_connections = has_same_login(&old_pool.plan, &plan);
         let keeps_database = old_pool.plan.conf.redis_db == plan.conf.redis_db;
         let old_servers = old_pool.plan.health.servers.clone();
@@ -105,6 +108,7 @@ impl Core {
             pool.connections[new_index] = connections;
         }
 
+        self.renumber_shards(index, &old_conf, &pool.plan.conf);
         let clients = u64::from(pool.clients);
         pool.plan.counters.pool.client_connections.set(clients);
         self.upstreams.pools[index] = Some(pool);
@@ -121,6 +125,36 @@ impl Core {
                 || (client.has_dedicated_connection() && !keeps_database)
         });
         self.check_dedicated_connections(index);
+    }
+
+    /// Lets each client of one shard keep that shard. If its keys may have moved, its next request tells the new one.
+    fn renumber_shards(&mut self, pool: PoolIndex, old: &PoolConfig, new: &PoolConfig) {
+        let slots_of = |conf: &PoolConfig, server| {
+            Vec::from_iter(
+                conf.slots
+                    .iter()
+                    .filter(|it| it.server == server)
+                    .map(|it| it.slots.clone()),
+            )
+        };
+        let keeps_placement = new.cluster || old.primaries().len() == new.primaries().len();
+        let mut successors = Vec::new();
+        for (index, server) in old.servers.iter_enumerated() {
+            let successor = new.find_primary(|it| it.label == server.label);
+            successors.push(
+                successor
+                    .filter(|&it| keeps_placement && slots_of(old, index) == slots_of(new, it)),
+            );
+        }
+        let successors = PerServer::from(successors);
+
+        for (_, client) in self.clients.iter_mut() {
+            if let UsedShards::One(shard) = client.shards
+                && client.pool == pool
+            {
+                client.shards = successors[shard].map_or(UsedShards::None, UsedShards::One);
+            }
+        }
     }
 
     /// Moves the requests for a server whose address has changed to new connections. `is_old` is true if a connection

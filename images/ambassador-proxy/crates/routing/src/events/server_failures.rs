@@ -3,13 +3,22 @@
 use timestamps::MonotonicUs;
 
 use super::{Core, list_for_resume};
+use crate::client::shards::Lost;
 use crate::connection::dedicated::disconnect;
 use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget, ServerKind};
 use crate::failure::Failure;
-use crate::forward::{fail_by_closing, fail_fragment, fail_with};
+use crate::forward::{fail_by_closing, fail_shared, fail_with};
 use crate::redis::{command_discovery, continuity};
 use crate::state::request::{ClientId, ExpectedReply};
 use crate::table::{ClientIndex, PoolIndex, ServerIndex, TableIndex, UpstreamIndex};
+
+/// What the clients of a failed connection get.
+enum Consequence {
+    Error(Vec<u8>),
+    Disconnect,
+    /// A disconnect for the clients that use only this shard, and an error for the others.
+    DisconnectUsersOf(Lost),
+}
 
 impl Core {
     /// Counts a failure of a server, unless a reload has removed it from the pool.
@@ -31,7 +40,11 @@ impl Core {
             return self.update_client(id, disconnect);
         }
 
-        let error = self.error_for_clients(upstream, failure);
+        let consequence = self.consequence_of(upstream, failure);
+        let error = match &consequence {
+            Consequence::Error(error) => Some(error.as_slice()),
+            _ => None,
+        };
         self.record_failure(upstream, failure);
         if self.upstreams.connections[upstream].kind == ServerKind::Replica {
             self.fall_back_to_primary(upstream);
@@ -41,25 +54,30 @@ impl Core {
 
         let up = &mut self.upstreams.connections[upstream];
         let owner = up.usage.take_owner();
-        self.close_and_fail(upstream, failure, error.as_deref());
+        self.close_and_fail(upstream, failure, &consequence);
         if let Some(owner) = owner {
-            self.dedicated_connection_failed(upstream, &owner, error.as_deref());
+            self.dedicated_connection_failed(upstream, &owner, error);
         }
     }
 
-    /// The error reply for the clients of a connection. `None` if they are disconnected instead.
-    fn error_for_clients(&mut self, upstream: UpstreamIndex, failure: Failure) -> Option<Vec<u8>> {
+    fn consequence_of(&mut self, upstream: UpstreamIndex, failure: Failure) -> Consequence {
         let up = &self.upstreams.connections[upstream];
         if failure == Failure::Rejected {
-            return up.unread_error.clone();
+            return up
+                .unread_error
+                .clone()
+                .map_or(Consequence::Disconnect, Consequence::Error);
         }
         // An error could land in the middle of a reply that is passing through.
         let is_passing_through = up.passthrough_client().is_some() && up.is_ready();
         if is_passing_through || (up.usage.owner().is_some() && failure.is_lost_server()) {
-            return None;
+            return Consequence::Disconnect;
         }
         let pool = self.upstreams.pool(up.pool);
-        (!pool.disconnects_after(failure)).then(|| failure.reply(pool.protocol).into_bytes())
+        if pool.disconnects_after(failure) {
+            return Consequence::DisconnectUsersOf(self.upstreams.lost_with(upstream));
+        }
+        Consequence::Error(failure.reply(pool.protocol).into_bytes())
     }
 
     /// Updates the statistics and the health of a server whose connection has failed.
@@ -106,9 +124,10 @@ impl Core {
         };
         let pool_index = up.pool;
         let resp = up.resp;
+        let now = self.upstreams.now;
         let pool = self.upstreams.pool(pool_index);
-        if pool.plan.conf.sentinel.is_none() {
-            // These clients may use only other shards.
+        if !pool.depends_on_one_primary(now) {
+            // These clients may use only other shards, or a replica.
             return;
         }
         let count = pool.plan.connections_per_server;
@@ -125,12 +144,17 @@ impl Core {
     /// Closes a connection on which the server has received half a request, because the rest will not follow. The
     /// client gets `failure` if it is still connected. This is not a failure of the server.
     pub(super) fn fail_half_request(&mut self, upstream: UpstreamIndex, failure: Failure) {
-        let error = self.error_for_clients(upstream, failure);
-        self.close_and_fail(upstream, failure, error.as_deref());
+        let consequence = self.consequence_of(upstream, failure);
+        self.close_and_fail(upstream, failure, &consequence);
     }
 
     /// Closes a connection, and fails the requests that have no reply.
-    fn close_and_fail(&mut self, upstream: UpstreamIndex, failure: Failure, error: Option<&[u8]>) {
+    fn close_and_fail(
+        &mut self,
+        upstream: UpstreamIndex,
+        failure: Failure,
+        consequence: &Consequence,
+    ) {
         let up = &mut self.upstreams.connections[upstream];
         let streaming_client = up.usage.take_streaming_client();
         let pending_replies = up.pending.take_all();
@@ -143,7 +167,7 @@ impl Core {
             self.stop_streaming_request(id, upstream);
         }
         for pending in pending_replies {
-            self.fail_pending_reply(pending, failure, error);
+            self.fail_pending_reply(pending, failure, consequence);
         }
     }
 
@@ -161,12 +185,12 @@ impl Core {
         list_for_resume(client, &mut self.clients_to_resume);
     }
 
-    /// Sends `error` to the client that waits for a reply. Without an error, the client is disconnected.
+    /// Fails a request whose reply will not come.
     fn fail_pending_reply(
         &mut self,
         pending: PendingReply,
         failure: Failure,
-        error: Option<&[u8]>,
+        consequence: &Consequence,
     ) {
         match pending.target {
             ReplyTarget::CommandLookup(id) => self.update_client(id, |client, _| {
@@ -177,12 +201,12 @@ impl Core {
             }),
             ReplyTarget::Client { id, seq, fragment } => {
                 let expected = ExpectedReply::new(seq, fragment, pending.kind);
-                self.update_client(id, |client, upstreams| match error {
-                    Some(error) => fail_with(client, upstreams, expected, error),
-                    None if client.replies.survives_lost_server(seq) => {
-                        fail_fragment(client, upstreams, expected, failure)
+                self.update_client(id, |client, upstreams| match consequence {
+                    Consequence::Error(error) => fail_with(client, upstreams, expected, error),
+                    Consequence::Disconnect => fail_by_closing(client, upstreams, seq),
+                    Consequence::DisconnectUsersOf(lost) => {
+                        fail_shared(client, upstreams, expected, failure, *lost)
                     }
-                    None => fail_by_closing(client, upstreams, seq),
                 });
             }
             _ => {}
@@ -246,6 +270,9 @@ impl Core {
         let is_connecting = up.out.handshake_replies() > 0;
         let is_silent = up.pending.is_silent(now);
         let is_replica = up.kind == ServerKind::Replica;
+        if is_replica && !is_connecting {
+            self.fail_slow_reads(upstream, now);
+        }
         // nutcracker closes the connection when the first reply is late.
         if is_connecting
             || is_silent
@@ -261,9 +288,9 @@ impl Core {
         let late = up.pending.time_out(now);
         up.stats.server_timedout.add(1);
         up.server.hooks.failed(Failure::TimedOut);
-        let error = self.error_for_clients(upstream, Failure::TimedOut);
+        let consequence = self.consequence_of(upstream, Failure::TimedOut);
         for pending in late {
-            self.fail_pending_reply(pending, Failure::TimedOut, error.as_deref());
+            self.fail_pending_reply(pending, Failure::TimedOut, &consequence);
         }
         self.count_failure(pool, server);
     }

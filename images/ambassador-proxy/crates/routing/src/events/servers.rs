@@ -7,6 +7,7 @@ use cache_protocol::Scan;
 use cache_protocol::memcache::ReplyKind;
 use cache_protocol::resp::RespVersion;
 
+use super::read_ahead::{YIELD_AFTER, may_yield};
 use super::{Core, list_for_flush, list_for_resume};
 use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget};
 use crate::connection::upstreams::Progress;
@@ -483,11 +484,15 @@ impl Core {
         // A passthrough client must stay readable, so that it can finish writing a long pipeline.
         if output_bytes > OUT_BYTES_LOW
             && (output_bytes > OUT_BYTES_HIGH || client.passthrough.is_some())
+            && !(client.flow.stores_some_replies() && may_yield(client, &mut self.upstreams.budget))
             && client.flow.block_upstream(upstream, self.upstreams.now)
         {
             let up = &mut self.upstreams.connections[upstream];
             up.flow.block();
-            let limit = client.flow.blocking_since() + up.block_timeout();
+            let mut limit = client.flow.blocking_since() + up.block_timeout();
+            if may_yield(client, &mut self.upstreams.budget) {
+                limit = limit.min(self.upstreams.now + YIELD_AFTER);
+            }
             self.slow_client_check = self.slow_client_check.min(limit);
         }
         if !client.replies.output().is_empty() || client.is_finished() {

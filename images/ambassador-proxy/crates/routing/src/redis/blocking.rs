@@ -88,6 +88,7 @@ fn send_after(
         return Handled::Done;
     }
 
+    client.shards.add(server);
     let sender = sender(client, frame.len());
     let opened =
         server.and_then(|server| upstreams.open_dedicated(sender, server, Purpose::Blocking));

@@ -76,7 +76,10 @@ pub(super) fn handle(
         Ok(server) if blocks => {
             return blocking::send(client, upstreams, server, args.frame, &keys);
         }
-        Ok(server) => forward_to(client, upstreams, server, args.frame, ReplyKind::Line),
+        Ok(server) => {
+            client.shards.add(server);
+            forward_to(client, upstreams, server, args.frame, ReplyKind::Line);
+        }
         Err(spread) => refuse_unsupported(client, &shown, spread.reason()),
     }
     Handled::Done

@@ -166,7 +166,12 @@ fn handle_args(
                 command.name,
                 Unsupported::WhenShared(reason),
             ),
-            Route::Anywhere => forward(client, upstreams, reader, PLACEHOLDER, frame),
+            Route::Anywhere => {
+                // The command uses no data of the server that gets it.
+                let shards = client.shards;
+                forward(client, upstreams, reader, PLACEHOLDER, frame);
+                client.shards = shards;
+            }
             Route::Local(kind) => return local::handle(client, upstreams, kind, arguments),
             Route::SplitArray => split(
                 client,
@@ -203,9 +208,9 @@ fn forward(
 ) {
     let now = upstreams.now;
     let pool = upstreams.pool(client.pool);
-    let server = pool
-        .locate(key, now)
-        .map(|primary| reader.server(pool, primary, now));
+    let primary = pool.locate(key, now);
+    client.shards.add(primary);
+    let server = primary.map(|primary| reader.server(pool, primary, now));
     forward_to(client, upstreams, server, frame, ReplyKind::Line);
 }
 
@@ -226,6 +231,7 @@ fn forward_by_keys(
             return blocking::send(client, upstreams, server, args.frame, &layout.keys(args));
         }
         Ok(server) => {
+            client.shards.add(server);
             let server =
                 server.map(|primary| reader.server(upstreams.pool(client.pool), primary, now));
             forward_to(client, upstreams, server, args.frame, ReplyKind::Line);
@@ -249,6 +255,9 @@ fn split(
     let compat = upstreams.pool(client.pool).plan.conf.compat;
     let keys = args[1..].iter().step_by(step).map(|span| span.of(frame));
     let mut plan = upstreams.split(client.pool, keys);
+    plan.fragments
+        .iter()
+        .for_each(|it| client.shards.add(it.server));
     if reader != Reader::Primary {
         let now = upstreams.now;
         let pool = upstreams.pool(client.pool);

@@ -145,6 +145,12 @@ fn send_to_all(client: &mut Client, upstreams: &mut Upstreams, merge: Merge, fra
         Err(failure) => return forward_to(client, upstreams, Err(failure), frame, ReplyKind::Line),
     };
 
+    // Scripts are no data, and a job queue loads them on all servers.
+    if !matches!(merge, Merge::Least | Merge::LeastOfWorking) {
+        servers
+            .iter()
+            .for_each(|&server| client.shards.add(Ok(server)));
+    }
     let mut merged = MergedReply::new(merge, Compat::Friendly, servers.len() as u16, Vec::new());
     if merge == Merge::Names {
         merged = merged.with_owners(pool.owners(servers.clone()));

@@ -56,7 +56,7 @@ pub(super) fn handle(
 fn lacks_primary(client: &Client, upstreams: &Upstreams) -> bool {
     let pool = upstreams.pools[client.pool].as_ref();
     let Some(pool) =
-        pool.filter(|it| it.plan.conf.sentinel.is_some() && client.passthrough.is_none())
+        pool.filter(|it| it.depends_on_one_primary(upstreams.now) && client.passthrough.is_none())
     else {
         return false;
     };

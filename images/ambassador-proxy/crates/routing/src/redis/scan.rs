@@ -41,6 +41,7 @@ fn scan_from(
     cursor: Cursor,
 ) -> Handled {
     let server = cursor.server;
+    client.shards.add(Ok(server));
     let run_id = match continuity::run_id(client, upstreams, server) {
         Ok(Some(run_id)) => run_id,
         Ok(None) => return Handled::Later,
@@ -84,6 +85,7 @@ pub(super) fn scan_key(client: &mut Client, upstreams: &mut Upstreams, args: Arg
     let now = upstreams.now;
     let pool = upstreams.pool(client.pool);
     let server = pool.locate(key, now);
+    client.shards.add(server);
     if !pool.strict {
         if server.is_ok_and(|it| continuity::note_key_scan(client, pool, it, key)) && is_continued {
             return fail_by_closing(client, upstreams, client.replies.next_seq());

@@ -90,6 +90,10 @@ pub(super) fn execute(
         steps.push(step);
     }
 
+    parts
+        .all
+        .iter()
+        .for_each(|part| client.shards.add(part.server));
     // A transaction that is refused for lack of memory must not be executed in part.
     let sender = sender(client, transaction.bytes().len());
     let servers = parts.all.iter().filter_map(|part| part.server.ok());

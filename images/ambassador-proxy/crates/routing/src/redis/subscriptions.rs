@@ -1,7 +1,8 @@
 //! The subscriptions of Redis clients to channels, patterns and sharded channels.
 //!
 //! A channel has a server, like a key, and each message is published only there. A subscriber has a dedicated
-//! connection to the server of each channel, and to all servers for a pattern. So it gets each message exactly once.
+//! connection to the server of each channel, and to all servers for a pattern without a hash tag. So it gets each
+//! message exactly once.
 //!
 //! No server knows all subscriptions of a client, so the proxy writes the confirmations itself, after all servers have
 //! confirmed. A client whose subscription ends at a server is disconnected, because there is no other way to signal
@@ -99,11 +100,19 @@ fn servers_of(
     name: &[u8],
     now: MonotonicUs,
 ) -> Result<Vec<ServerIndex>, Failure> {
-    let needs_all = kind == Channels::Patterns || is_notification(name) || pool.ignores_keys();
+    let needs_all = (kind == Channels::Patterns && !has_literal_tag(pool, name))
+        || is_notification(name)
+        || pool.ignores_keys();
     if needs_all && !is_on_every_node(pool, kind, name) {
         return pool.live_servers();
     }
     Ok(vec![pool.locate(name, now)?])
+}
+
+/// Whether all channels that match a pattern have the same hash tag, because it precedes the first wildcard.
+fn has_literal_tag(pool: &Pool, pattern: &[u8]) -> bool {
+    let literal = pattern.split(|byte| b"*?[\\".contains(byte)).next();
+    literal.is_some_and(|literal| pool.has_hash_tag(literal))
 }
 
 fn is_notification(name: &[u8]) -> bool {
@@ -182,6 +191,9 @@ fn send_subscriptions(
     }
 
     for (name, connections) in &new.names {
+        for server in connections.iter().filter_map(|&it| upstreams.server_of(it)) {
+            client.shards.add(Ok(server));
+        }
         let command = [kind.subscribe().as_bytes(), name];
         send(upstreams, sender, connections, &command);
     }

@@ -292,6 +292,9 @@ fn execute(client: &mut Client, upstreams: &mut Upstreams) {
 
 /// Sends a transaction on a shared connection.
 fn send(client: &mut Client, upstreams: &mut Upstreams, transaction: &Transaction, server: Server) {
+    if !transaction.keys().is_empty() {
+        client.shards.add(server);
+    }
     let seq = client.replies.expect_reply();
     let sender = sender(client, transaction.bytes().len());
     let has_room = upstreams.check_room(sender, server.into_iter());

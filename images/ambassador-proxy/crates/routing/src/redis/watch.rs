@@ -48,6 +48,7 @@ pub(super) fn watch(
         return Handled::Done;
     };
 
+    client.shards.add(server);
     let sender = sender(client, args.frame.len());
     let opened = server.and_then(|server| match client.session.watch() {
         Some(claim) => Ok(claim.upstream),

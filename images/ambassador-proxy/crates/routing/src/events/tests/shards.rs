@@ -1,6 +1,9 @@
 //! Simulates long pipelines, lost primaries and failing replicas in a pool of shards, with all choices from one seed.
 //!
-//! Every client writes a whole pipeline before it reads. Only the primary of [`FAILING_SHARD`] fails, and time passes
+//! Every client writes a whole pipeline before it reads. Some use only one shard, some share their connection, so that
+//! new requests follow unanswered ones, and all resend their pipeline after a disconnect.
+//!
+//! Only the primary of [`FAILING_SHARD`] fails, and time passes
 //! quickly only while everything waits. So each error and each closed connection must have a cause that can be named.
 
 mod clients;
@@ -35,6 +38,9 @@ const CASES: &[&str] = &[
     "closed after owed replies",
     "closed for memory",
     "error for a lost primary",
+    "error instead of a disconnect",
+    "pipeline resent",
+    "shared connection",
     "failover in a cluster",
     "failover with Sentinel",
     "half-close behind read-ahead",

@@ -22,7 +22,7 @@ pub(super) struct Key {
 }
 
 /// A reply that a client waits for.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Expected {
     Status(&'static str, Key),
     Write(Key),
@@ -49,6 +49,17 @@ pub(super) struct Peer {
     pub(super) half_closes: bool,
     pub(super) has_sent_eof: bool,
     pub(super) is_paused: bool,
+    /// Whether all keys are in the failing shard, as those of a job queue.
+    has_one_tag: bool,
+    is_shared: bool,
+    /// Whether the failing shard may have executed requests of this client before.
+    pub(super) has_resent: bool,
+    /// The requests since the client was last idle.
+    batch: Vec<(Vec<u8>, Expected)>,
+    /// Where the first request with a key of a healthy shard ends in the pipeline.
+    pub(super) healthy_end: Option<usize>,
+    /// Bytes of the pipeline that the proxy has read before it decided to close.
+    pub(super) received: usize,
 }
 
 // === impl Key ===
@@ -85,6 +96,15 @@ impl Key {
 // === impl Expected ===
 
 impl Expected {
+    fn needs_healthy_shard(&self) -> bool {
+        match self {
+            Expected::Status(_, key) | Expected::Write(key) | Expected::Read(key) => {
+                key.shard != FAILING_SHARD
+            }
+            Expected::Array(elements) => elements.iter().any(Expected::needs_healthy_shard),
+        }
+    }
+
     pub(super) fn needs_failing_shard(&self) -> bool {
         match self {
             Expected::Status(_, key) | Expected::Write(key) | Expected::Read(key) => {
@@ -111,7 +131,17 @@ impl Peer {
 
     fn send(&mut self, request: &[&str], expected: Expected) {
         let args: Vec<&[u8]> = request.iter().map(|arg| arg.as_bytes()).collect();
-        push_request(&mut self.pipeline, &args);
+        let mut bytes = Vec::new();
+        push_request(&mut bytes, &args);
+        self.push(bytes, expected);
+    }
+
+    fn push(&mut self, request: Vec<u8>, expected: Expected) {
+        self.pipeline.extend(&request);
+        if expected.needs_healthy_shard() && !request.ends_with(b"MULTI\r\n") {
+            self.healthy_end.get_or_insert(self.pipeline.len());
+        }
+        self.batch.push((request, expected.clone()));
         self.expected.push_back(expected);
     }
 }
@@ -125,6 +155,8 @@ impl World {
             self.last_number += 1;
             let peer = Peer {
                 name: self.last_number,
+                has_one_tag: self.rng.one_in(4),
+                is_shared: self.rng.one_in(4),
                 socket_bytes: *self.rng.pick(&SOCKET_BYTES),
                 ..Peer::default()
             };
@@ -132,8 +164,10 @@ impl World {
                 .insert(self.core.accept(PoolIndex::FIRST).unwrap().index, peer);
         }
         let index = ClientIndex::new(self.rng.below(CLIENTS));
-        let is_idle = |peer: &Peer| peer.expected.is_empty() && !peer.half_closes;
-        if !self.peers.get(&index).is_some_and(is_idle) {
+        let may_send = |peer: &Peer| {
+            peer.expected.len() < if peer.is_shared { 8 } else { 1 } && !peer.half_closes
+        };
+        if !self.peers.get(&index).is_some_and(may_send) {
             return;
         }
 
@@ -144,12 +178,42 @@ impl World {
         } else {
             1 + self.rng.below(8)
         };
-        peer.watches_failing_shard = false;
+        self.note("shared connection", !peer.expected.is_empty());
+        if peer.expected.is_empty() {
+            peer.watches_failing_shard = false;
+            peer.batch.clear();
+        }
         for _ in 0..requests {
             self.add_request(&mut peer, is_long);
         }
         peer.half_closes = self.rng.one_in(4);
         self.peers.insert(index, peer);
+    }
+
+    /// Connects a disconnected client again, which sends all requests of its batch once more.
+    pub(super) fn resend(&mut self, closed: Peer) {
+        let mut peer = Peer {
+            name: closed.name,
+            socket_bytes: closed.socket_bytes,
+            has_one_tag: closed.has_one_tag,
+            has_resent: true,
+            ..Peer::default()
+        };
+        for (request, expected) in closed.batch {
+            peer.push(request, expected);
+        }
+        self.nodes.resending_clients.insert(peer.name);
+        self.cases.insert("pipeline resent");
+        self.peers
+            .insert(self.core.accept(PoolIndex::FIRST).unwrap().index, peer);
+    }
+
+    fn draw_shard(&mut self, peer: &Peer) -> usize {
+        if peer.has_one_tag {
+            FAILING_SHARD
+        } else {
+            self.rng.below(SHARDS)
+        }
     }
 
     fn key(&mut self, peer: &Peer, shard: usize, is_large: bool, needs_primary: bool) -> Key {
@@ -169,7 +233,7 @@ impl World {
     }
 
     fn add_request(&mut self, peer: &mut Peer, is_large: bool) {
-        let shard = self.rng.below(SHARDS);
+        let shard = self.draw_shard(peer);
         match self.rng.below(12) {
             0 => self.add_transaction(peer, shard),
             1..4 => {
@@ -181,7 +245,7 @@ impl World {
                 );
             }
             4..6 => {
-                let shards = [shard, self.rng.below(SHARDS)];
+                let shards = [shard, self.draw_shard(peer)];
                 let keys = shards.map(|shard| self.key(peer, shard, is_large, false));
                 let [first, second] = keys.map(|key| key.name(&self.tags));
                 peer.send(

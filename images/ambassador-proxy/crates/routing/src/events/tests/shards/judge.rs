@@ -23,7 +23,7 @@ impl World {
     fn judge_reply(&mut self, peer: &mut Peer, expected: &Expected, reply: &[u8]) {
         if reply.starts_with(b"-") || reply == b"*-1\r\n" {
             peer.has_got_error = true;
-            return self.judge_error(expected, str::from_utf8(reply).unwrap());
+            return self.judge_error(peer, expected, str::from_utf8(reply).unwrap());
         }
         match expected {
             Expected::Status(text, _) => assert_eq!(reply, text.as_bytes()),
@@ -56,6 +56,9 @@ impl World {
             "a damaged value"
         );
 
+        if peer.has_resent && key.shard == FAILING_SHARD {
+            return;
+        }
         let write: usize = fields[1].parse().unwrap();
         assert!(write < key.number, "{key:?} sees the later write {write}");
         // A write that has timed out may be executed after later ones.
@@ -66,7 +69,7 @@ impl World {
         }
     }
 
-    fn judge_error(&mut self, expected: &Expected, error: &str) {
+    fn judge_error(&mut self, peer: &Peer, expected: &Expected, error: &str) {
         if self.setting.small_budget.is_some() && error.contains("memory limit") {
             self.cases.insert("refused for memory");
             return;
@@ -75,12 +78,25 @@ impl World {
         if error == "*-1\r\n" && self.cases.contains("refused for memory") {
             return;
         }
+        // A replica that hangs looks like one that executes a slow read.
+        if error.contains("timed out")
+            && self.cases.contains("replica hangs")
+            && suits_replica(expected)
+        {
+            return;
+        }
+        // The keys of input that was read ahead are unknown.
+        let must_stay = peer.healthy_end.is_some() || self.cases.contains("read-ahead");
+        self.note(
+            "error instead of a disconnect",
+            self.setting.disconnects && must_stay,
+        );
         let is_lost = self.has_lost_primary && expected.needs_failing_shard();
         // A lost `WATCH` is a conflict, and a redirect to a node that discovery does not find in time is an error.
         let is_moved = error == "*-1\r\n"
             || (error.contains("slot is moving") && self.cases.contains("failover in a cluster"));
         assert!(
-            is_lost && (is_moved || !self.setting.disconnects),
+            is_lost && (is_moved || must_stay || !self.setting.disconnects),
             "{error:?} for {expected:?}"
         );
         self.cases.insert("error for a lost primary");
@@ -129,5 +145,24 @@ impl World {
             self.nodes.all[primary].mode == Mode::ClusterDown,
         );
         self.note("closed after owed replies", has_last_replies);
+
+        // A lost `WATCH` disconnects any client, and libraries do not resend such a transaction.
+        if !peer.watches_failing_shard {
+            assert!(
+                peer.healthy_end.is_none_or(|end| end > peer.received),
+                "a client of a healthy shard was closed"
+            );
+            if !self.rng.one_in(4) {
+                self.resend(peer);
+            }
+        }
+    }
+}
+
+fn suits_replica(expected: &Expected) -> bool {
+    match expected {
+        Expected::Read(key) => !key.needs_primary,
+        Expected::Array(parts) => parts.iter().all(suits_replica),
+        Expected::Status(..) | Expected::Write(_) => false,
     }
 }

@@ -1,12 +1,12 @@
 //! Simulated primaries and replicas, which check that each request has reached a server that may get it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cache_protocol::Scan;
 use cache_protocol::resp::RequestScan;
 
 use super::clients::Key;
-use super::{Cases, SHARDS, Setting, Topology};
+use super::{Cases, FAILING_SHARD, SHARDS, Setting, Topology};
 use crate::slots::slot_of;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +36,7 @@ pub(super) struct Node {
 pub(super) struct Nodes {
     pub(super) all: Vec<Node>,
     pub(super) cases: Cases,
+    pub(super) resending_clients: BTreeSet<usize>,
     is_cluster: bool,
     /// The numbers of the executed writes, by client and shard. The last one is the value.
     writes: BTreeMap<(usize, usize), Vec<usize>>,
@@ -68,6 +69,7 @@ impl Nodes {
                 .map(node)
                 .collect(),
             cases: Cases::new(),
+            resending_clients: BTreeSet::new(),
             is_cluster: setting.topology == Topology::Cluster,
             writes: BTreeMap::new(),
         }
@@ -177,7 +179,12 @@ impl Nodes {
         let key = keys[0];
         match name {
             "SET" => {
-                assert!(!self.has_executed(key), "executed twice: {key:?}");
+                let may_repeat =
+                    key.shard == FAILING_SHARD && self.resending_clients.contains(&key.client);
+                assert!(
+                    may_repeat || !self.has_executed(key),
+                    "executed twice: {key:?}"
+                );
                 self.writes
                     .entry((key.client, key.shard))
                     .or_default()

@@ -6,6 +6,7 @@ use timestamps::MonotonicUs;
 
 use super::World;
 use super::nodes::{Connection, Mode, Role};
+use crate::client::replies::CloseState;
 use crate::config::Address;
 use crate::table::{ClientIndex, UpstreamIndex};
 use crate::{ConnectionState, Failure};
@@ -69,6 +70,9 @@ impl World {
         self.last_progress = self.now;
         let length = length.min(unread.len()).min(peer.socket_bytes);
         peer.consumed += length;
+        if self.core.clients[index].replies.ending() == CloseState::Open {
+            peer.received = peer.consumed;
+        }
         if length == 0 {
             peer.has_sent_eof = true;
             self.core.client_eof(index);
