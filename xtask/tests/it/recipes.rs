@@ -208,7 +208,9 @@ fn sidecars_of_recipes_stop_before_their_servers() {
 fn assert_lifecycle(file: &str, services: &BTreeMap<String, Value>) {
     let is_queue = |name: &str| {
         let service = services.get(name);
-        service.is_some_and(|it| it["extends"]["service"] == "workqueue-worker")
+        service.is_some_and(|it| {
+            it["extends"]["service"] == "workqueue-worker" || it["command"][0] == "serve"
+        })
     };
     for (name, service) in services {
         let program = service["entrypoint"][0].as_str().unwrap_or_default();
