@@ -80,7 +80,7 @@ pub(super) trait Job: Send + Sync + 'static {
     fn report(&self, ending: &Ending) -> Result<u8>;
 }
 
-/// What the driver does after [`Job::advance`].
+/// The result of [`Job::advance`]: whether the foreground loop waits or exits.
 pub(super) enum Next {
     /// Waits for a change of the queue, and at least for this time.
     Wait(Duration),

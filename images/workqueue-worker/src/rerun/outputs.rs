@@ -127,7 +127,7 @@ impl OutputCheck {
     }
 }
 
-/// Those of the queried files that the queue has published, each with its SHA-256 or an empty text.
+/// Maps each published file of `query` to its SHA-256, or to an empty string if no checksum is recorded.
 pub(crate) async fn recorded(
     queue: &impl Queue,
     query: PublishedQuery,

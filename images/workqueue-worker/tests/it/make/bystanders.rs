@@ -18,7 +18,7 @@ const DIRECTORIES: [&str; 2] = ["jan", "feb"];
 const NAMES: [&str; 2] = ["a.in", "b.in"];
 /// Both pipeline files publish to the same directory.
 const PIPELINES: [&str; 2] = ["final", "draft"];
-/// What a command may do besides writing its report. The last two have an output with the name of the input.
+/// Shell commands that a stage runs besides writing its report. The last two write a file named like the input.
 const EXTRAS: [&str; 4] = [
     ":",
     "echo > {out}.extra",

@@ -12,7 +12,7 @@ use crate::redis::{command_discovery, continuity};
 use crate::state::request::{ClientId, ExpectedReply};
 use crate::table::{ClientIndex, PoolIndex, ServerIndex, TableIndex, UpstreamIndex};
 
-/// What the clients of a failed connection get.
+/// How a failed server connection is reported to the clients that wait for its replies.
 enum Consequence {
     Error(Vec<u8>),
     Disconnect,

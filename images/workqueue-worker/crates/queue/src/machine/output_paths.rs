@@ -26,7 +26,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Those of the queried files that have a record.
+    /// Returns the files of `query` that the queue has recorded as outputs.
     pub(super) fn recorded_files(&mut self, query: &PublishedQuery) -> Result<Vec<PublishedFile>> {
         let mut recorded = Vec::new();
         for OutputPath { directory, name } in &query.files {
