@@ -1,9 +1,15 @@
 //! Finds and kills the processes that another process has started.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+
+use crate::wait;
+
+/// A process that hangs in a file system may never stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The child processes of all threads of a process, including those that have ended and were not reaped yet.
 #[must_use]
@@ -26,10 +32,22 @@ pub fn children(parent: Pid) -> Vec<Pid> {
 pub fn kill_all(root: Pid) {
     // A stopped process starts no further children and reaps none. Signals fail only if it has ended.
     let _ = kill(root, Signal::SIGSTOP);
+    // The signal takes effect only when a thread is scheduled. Until then, other threads could see the children die.
+    let deadline = Instant::now() + STOP_TIMEOUT;
+    let _ = wait::came(|| !can_react(root) || Instant::now() > deadline);
     for child in children(root) {
         kill_all(child);
     }
     let _ = kill(root, Signal::SIGKILL);
+}
+
+/// Whether a thread of the process is running or in an interruptible sleep.
+fn can_react(process: Pid) -> bool {
+    let threads = fs::read_dir(format!("/proc/{process}/task"));
+    threads.into_iter().flatten().flatten().any(|thread| {
+        let status = fs::read_to_string(thread.path().join("status")).unwrap_or_default();
+        status.contains("State:\tR") || status.contains("State:\tS")
+    })
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use testing::{Child, wait};
 
 use crate::harness::{Served, program};
@@ -29,6 +29,20 @@ fn kill_container(worker: &mut Child) {
     worker.end();
 }
 
+/// Waits until exactly these items are running and measured, and the first one is the largest.
+fn wait_until_measured(served: &Served, ids: &[String]) {
+    // A restarted worker removes the previous note before it claims an item.
+    wait::until("the items are running", || {
+        let items = served.items();
+        ids.iter().all(|id| items[id]["state"] == "leased")
+    });
+    let expected = json!({"largest": ids[0], "measured": ids});
+    wait::until("their commands were measured", || {
+        let note = fs::read(served.dir.path("state/attempts/memory.json")).unwrap_or_default();
+        serde_json::from_slice::<Value>(&note).is_ok_and(|note| note == expected)
+    });
+}
+
 #[test]
 fn only_the_item_that_filled_the_memory_loses_attempts() {
     let served = Served::new(PIPELINE);
@@ -39,15 +53,9 @@ fn only_the_item_that_filled_the_memory_loses_attempts() {
     let input = served.dir.path("in");
     served.ask(&["submit", input.to_str().unwrap()]);
 
-    let note = served.dir.path("state/attempts/memory.json");
+    let ids = Vec::from_iter(served.items().into_keys());
     for crashes in 1..=2 {
-        wait::until(
-            "all commands were measured, and `large` is the largest",
-            || {
-                let note = fs::read_to_string(&note).unwrap_or_default();
-                note.contains(r#""largest":"large@"#) && note.matches("small-").count() == 3
-            },
-        );
+        wait_until_measured(&served, &ids);
         kill_container(&mut worker);
         worker = served.start("run", "state", &["-j", "4"]);
         for _ in 0..4 {
@@ -69,16 +77,9 @@ fn only_the_item_that_filled_the_memory_loses_attempts() {
     assert_eq!(dead, 1, "{states:?}");
 
     // An item that runs alone has caused the crash itself.
-    let small: Vec<String> = served
-        .items()
-        .into_keys()
-        .filter(|id| id.starts_with("small"))
-        .collect();
+    let small = &ids[1..];
     served.ask(&["cancel", &small[1], &small[2]]);
-    wait::until("one command is left", || {
-        let note = fs::read_to_string(&note).unwrap_or_default();
-        note.matches("small-").count() == 2
-    });
+    wait_until_measured(&served, &small[..1]);
     kill_container(&mut worker);
     let worker = served.start("run", "state", &["-j", "4"]);
     worker.logged(INTERRUPTED);
@@ -101,11 +102,7 @@ fn a_container_that_only_runs_commands_is_killed_in_the_same_way() {
     let input = served.dir.path("in");
     served.ask(&["submit", input.to_str().unwrap()]);
 
-    let note = served.dir.path("state/attempts/memory.json");
-    wait::until("all commands were measured", || {
-        let note = fs::read_to_string(&note).unwrap_or_default();
-        note.contains(r#""largest":"large@"#) && note.matches("small-").count() == 2
-    });
+    wait_until_measured(&served, &Vec::from_iter(served.items().into_keys()));
     kill_container(&mut shim);
 
     wait::until("all items are back in the queue", || {
