@@ -102,3 +102,18 @@ fn different_files_with_one_name_fail_the_reduce_at_once() {
         "both have a file lane/A.bam",
     );
 }
+
+#[test]
+fn the_place_of_a_stage_in_the_file_reruns_nothing() {
+    let dir = project();
+    let check = ("check", "wc < {in} > {out}.qc", "publish: out");
+    write_stages(&dir, &STAGES[..2]);
+    make(&dir, &[], 0, &["map", "sort"]);
+    write_stages(&dir, &[check, STAGES[0], STAGES[1]]);
+    make(&dir, &[], 0, &["check"]);
+    dir.write("in/B", "b");
+    make(&dir, &[], 0, &["check", "map", "sort"]);
+    write_stages(&dir, &[STAGES[0], STAGES[1], check]);
+    make(&dir, &[], 0, &[]);
+    make(&dir, &["--from", "check"], 0, &["check", "check"]);
+}

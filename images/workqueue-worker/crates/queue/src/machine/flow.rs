@@ -229,21 +229,29 @@ impl Transaction<'_> {
     }
 
     /// The stages without `needs`, each with the id that the submitted item `root` has there.
-    pub(super) fn entry_ids(&self, root: &ItemId) -> Vec<(StagePosition, ItemId)> {
+    ///
+    /// The stage that has the item itself keeps it, so that the order of the stages changes no id and reruns nothing.
+    pub(super) fn entry_ids(&self, root: &Item) -> Vec<(StagePosition, ItemId)> {
         let pipeline = &self.queue.pipeline;
-        let ids = pipeline
+        let holder = pipeline
             .entries()
-            .enumerate()
-            .map(|(position, stage)| match position {
-                0 => (stage, root.to_owned()),
-                _ => (stage, below(root, &pipeline[stage].name)),
-            });
-        ids.collect()
+            .find(|&stage| pipeline[stage].name == root.stage)
+            .or_else(|| pipeline.entries().next());
+        let id_in = |stage| {
+            if Some(stage) == holder {
+                return root.id.clone();
+            }
+            below(&root.id, &pipeline[stage].name)
+        };
+        pipeline
+            .entries()
+            .map(|stage| (stage, id_in(stage)))
+            .collect()
     }
 
     /// Gives a submitted item to all stages without `needs`.
     pub(super) fn enter_all(&mut self, item: &Item) -> Result<()> {
-        let entries = self.entry_ids(&item.id);
+        let entries = self.entry_ids(item);
         if let [(stage, _)] = entries[..] {
             return self.enter(stage, item.clone());
         }

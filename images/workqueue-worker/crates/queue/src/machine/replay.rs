@@ -77,6 +77,7 @@ impl Transaction<'_> {
 
         self.enter_all(&Item {
             id: root.id.clone(),
+            stage: root.stage.clone(),
             files: root.files.clone(),
             place: String::new(),
             remember: root.remember,

@@ -99,7 +99,11 @@ impl Transaction<'_> {
     fn other_entries(&self, item: &Item) -> Result<Vec<(StagePosition, Item)>> {
         let mut others = Vec::new();
         if item.id == item.root && item.state != State::Dead {
-            for (at, id) in self.entry_ids(&item.id).into_iter().skip(1) {
+            for (at, id) in self
+                .entry_ids(item)
+                .into_iter()
+                .filter(|(_, id)| *id != item.id)
+            {
                 others.extend(self.item(&id)?.map(|other| (at, other)));
             }
         }
@@ -198,7 +202,7 @@ impl Transaction<'_> {
     /// Gives a submitted item to the first stages that are new. Returns its items in the other first stages.
     fn complete_entries(&mut self, known: &Item) -> Result<Vec<Item>> {
         let mut first_items = Vec::new();
-        for (position, (stage, id)) in self.entry_ids(&known.id).into_iter().enumerate() {
+        for (position, (stage, id)) in self.entry_ids(known).into_iter().enumerate() {
             let mut item = Item {
                 id,
                 files: known.files.clone(),
@@ -271,10 +275,10 @@ impl Transaction<'_> {
     /// Whether everything that came from a submitted item can be made again from its beginning. This also
     /// works for a `join` of an earlier version, which has not stored the parts that it has joined.
     fn can_start_over(&self, root: &ItemId) -> Result<bool> {
-        if self.item(root)?.is_none() {
+        let Some(submitted) = self.item(root)? else {
             return Ok(false);
-        }
-        for (stage, id) in self.entry_ids(root) {
+        };
+        for (stage, id) in self.entry_ids(&submitted) {
             let Some(first) = self.item(&id)? else {
                 // The stage is new in the pipeline.
                 continue;

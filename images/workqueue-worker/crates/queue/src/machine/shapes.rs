@@ -144,7 +144,7 @@ impl Transaction<'_> {
     /// which it has no item.
     pub(super) fn stages_to_feed(&self, root: &Item, family: &[Item]) -> BTreeSet<StagePosition> {
         let mut stages = self.rewired_stages(family);
-        for (at, id) in self.entry_ids(&root.id) {
+        for (at, id) in self.entry_ids(root) {
             let is_entry = |item: &Item| item.id == id && self.stage_of(item) == Some(at);
             if root.id == root.root && !family.iter().any(is_entry) {
                 stages.insert(at);
