@@ -207,7 +207,13 @@ impl Server {
         if self.connection.is_none() || Instant::now() < self.confirm_at {
             return;
         }
-        let Ok(primary) = self.query_primary(&group.clone()) else {
+        let primary = self.query_primary(&group.clone()).inspect_err(|error| {
+            // A Sentinel that is down needs no warning, because the next one takes its place.
+            if !error.is_io_error() {
+                tracing::warn!(%error, "Sentinel refuses to name the primary, so a planned failover may go unnoticed; check its password and ACL");
+            }
+        });
+        let Ok(primary) = primary else {
             self.next_host += 1;
             self.confirm_at = Instant::now() + CONFIRM_AFTER_ERROR;
             return;
