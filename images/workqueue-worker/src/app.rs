@@ -169,9 +169,10 @@ fn serve(loaded: &Loaded<Args>, role: Role) -> Result<ExitCode> {
                     Ok(Config::load(Some(path))?.pipeline)
                 });
 
+            let deps_reader = Some(Arc::new(DepsReader::new(state.clone(), &config.pipeline)));
             let api = Arc::new(Api {
                 pipeline_file,
-                deps_reader: Some(DepsReader::new(state.clone())),
+                deps_reader: deps_reader.clone(),
                 broker: broker.clone(),
                 blobs: blobs.clone(),
                 tokens,
@@ -183,7 +184,11 @@ fn serve(loaded: &Loaded<Args>, role: Role) -> Result<ExitCode> {
             // The other processes of a shared queue send their requests here, so the port stays open to the end.
             work.listener = (!args.is_shared()).then_some(listener);
             handle.spawn("collect", remove_old(api));
-            source = Arc::new(Local { broker, blobs });
+            source = Arc::new(Local {
+                broker,
+                blobs,
+                deps_reader,
+            });
             pipeline = config.pipeline;
         }
         None => {

@@ -135,6 +135,7 @@ impl Session {
         Local {
             broker: self.broker.clone(),
             blobs: self.blobs.clone(),
+            deps_reader: None,
         }
     }
 

@@ -277,11 +277,15 @@ impl Submitter {
         }
 
         let files = known.iter().flat_map(|known| &known.files);
+        let remedy = if files.clone().any(|file| file.is_lost) {
+            "check that no two inputs have the same output, and repeat the command"
+        } else {
+            "the pipeline or a file in `deps` has changed, so repeat the command"
+        };
         let stale = files.filter(|file| versioning.is_stale(file)).count() as u64;
         Ok((versioning.replaces && stale > 0).then(|| {
             format!(
-                "the results of {} were cancelled, overwritten or outdated during this call; \
-                 check that no two inputs have the same output, and repeat the command",
+                "the results of {} were cancelled, overwritten or outdated during this call; {remedy}",
                 count(stale, "file")
             )
         }))

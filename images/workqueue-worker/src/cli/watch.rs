@@ -17,6 +17,7 @@ use super::sources::add_flag_meta;
 use super::submit::SendOptions;
 use crate::inputs::walk::{FileFilter, FileStatus, FoundFile, Walk, walk_apart};
 use crate::print::explain;
+use crate::protocol::refusal::RefusalKind;
 use crate::protocol::reply::{AskError, Unavailable};
 use crate::rerun::output_directories;
 
@@ -120,13 +121,18 @@ impl Submitter {
             anyhow::Ok(true)
         };
         match submit.await {
-            Err(error) if error.is::<Unavailable>() => {
+            Err(error) if is_temporary(&error) => {
                 explain(&format!("{error:#}; trying again"));
                 Ok(false)
             }
             result => result,
         }
     }
+}
+
+fn is_temporary(error: &anyhow::Error) -> bool {
+    error.is::<Unavailable>()
+        || RefusalKind::of(&format!("{error:#}")) == RefusalKind::UnreadableDeps
 }
 
 /// Finds the files of all directories, and describes what cannot be read.

@@ -4,10 +4,10 @@ mod glob;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use std::{fs, io};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use queue::StageName;
 use queue::name::{decoded_path, encoded_path, hash};
@@ -19,9 +19,8 @@ use super::walk::{FileStatus, Stamp};
 
 /// File in the state directory with the fingerprints.
 const CACHE: &str = "dep-fingerprints";
-/// A stage with more files than this is checked for changes only once in [`CHECK_INTERVAL`].
-const FEW_FILES: usize = 100;
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Directory in the state directory. Its files are named by the digests under which results of other content may be stored.
+const RETIRED: &str = "retired-deps";
 
 /// For each stage with `deps`: the digests of the files, by their encoded names.
 pub(crate) type Manifest = BTreeMap<StageName, BTreeMap<String, String>>;
@@ -30,8 +29,12 @@ pub(crate) type Manifest = BTreeMap<StageName, BTreeMap<String, String>>;
 pub(crate) struct Deps(BTreeMap<StageName, Mutex<StageDeps>>);
 
 struct StageDeps {
+    stage: Stage,
     files: Vec<DepFile>,
-    /// When all files were last found unchanged.
+    digest: u64,
+    /// The file that retires `digest`.
+    marker: PathBuf,
+    /// When the last check began that found all files unchanged.
     checked_at: Instant,
 }
 
@@ -46,6 +49,8 @@ struct DepFile {
 pub(crate) enum DepsError {
     #[error("stages.{stage}.deps: no file matches {}; correct the path, or create or mount the file", path.display())]
     Missing { stage: StageName, path: PathBuf },
+    #[error("{} is in `deps` and has changed during this call; repeat the command. If a stage writes this file, use `needs` instead", path.display())]
+    Changed { path: PathBuf },
     #[error("stages.{stage}.deps: reading {} failed: {error}", path.display())]
     Unreadable {
         stage: StageName,
@@ -87,10 +92,7 @@ impl Deps {
             if !files.is_empty() {
                 stages.insert(
                     stage.name.clone(),
-                    Mutex::new(StageDeps {
-                        files,
-                        checked_at: Instant::now(),
-                    }),
+                    Mutex::new(StageDeps::new(stage, files, state)),
                 );
             }
         }
@@ -113,28 +115,79 @@ impl Deps {
     }
 
     pub(crate) fn digests(&self) -> DepDigests {
-        let mut digests = DepDigests::new();
-        for (stage, deps) in &self.0 {
-            let line = |file: &DepFile| format!("{} {}", file.fingerprint.digest, file.name);
-            let lines: Vec<_> = deps.lock().files.iter().map(line).collect();
-            digests.insert(stage.clone(), hash(&lines.join("\n")));
-        }
-        digests
+        self.0
+            .iter()
+            .map(|(stage, deps)| (stage.clone(), deps.lock().digest))
+            .collect()
     }
 
-    /// A file of this stage that has other content than when it was read.
-    pub(crate) fn changed_file(&self, stage: &StageName) -> Option<PathBuf> {
-        let mut deps = self.0.get(stage)?.lock();
-        if deps.files.len() > FEW_FILES && deps.checked_at.elapsed() < CHECK_INTERVAL {
-            return None;
-        }
+    /// Fails if a file of this stage has other content than when it was read. Returns the first file that was added.
+    ///
+    /// An added file is no error, because programs put caches beside their sources. But the results must not count
+    /// as current when it is gone again.
+    pub(crate) fn check(&self, stage: &StageName) -> Result<Option<PathBuf>> {
+        let called_at = Instant::now();
+        let deps = self.0.get(stage).map(Mutex::lock);
+        // Commands that end during one check share the next one.
+        let Some(mut deps) = deps.filter(|deps| deps.checked_at <= called_at) else {
+            return Ok(None);
+        };
+        let started = Instant::now();
         for file in &mut deps.files {
             if !file.confirm().unwrap_or(false) {
-                return Some(file.path.clone());
+                return Err(DepsError::Changed {
+                    path: file.path.clone(),
+                }
+                .into());
             }
         }
-        deps.checked_at = Instant::now();
-        None
+        let added = deps.retire_if_added()?;
+        deps.checked_at = started;
+        Ok(added)
+    }
+}
+
+impl StageDeps {
+    fn new(stage: &Stage, files: Vec<DepFile>, state: &Path) -> Self {
+        let line = |file: &DepFile| format!("{} {}", file.fingerprint.digest, file.name);
+        let lines: Vec<_> = files.iter().map(line).collect();
+        let mut digest = hash(&lines.join("\n"));
+        let marker = |digest| {
+            state
+                .join(RETIRED)
+                .join(format!("{:016x}-{digest:016x}", hash(&stage.name)))
+        };
+        while marker(digest).exists() {
+            digest = hash(&digest.to_string());
+        }
+        Self {
+            stage: stage.clone(),
+            files,
+            digest,
+            marker: marker(digest),
+            checked_at: Instant::now(),
+        }
+    }
+
+    fn retire_if_added(&self) -> Result<Option<PathBuf>> {
+        if self.marker.exists() {
+            return Ok(None);
+        }
+        let is_new = |name: &String| {
+            self.files
+                .binary_search_by_key(&name, |file| &file.name)
+                .is_err()
+        };
+        let Some((_, added)) = find(&self.stage)?
+            .into_iter()
+            .find(|(name, _)| is_new(name))
+        else {
+            return Ok(None);
+        };
+        fs::create_dir_all(self.marker.with_file_name(""))
+            .and_then(|()| fs::File::create(&self.marker)?.sync_all())
+            .with_context(|| format!("writing {} failed", self.marker.display()))?;
+        Ok(Some(added))
     }
 }
 

@@ -5,6 +5,8 @@
 
 use reqwest::StatusCode;
 
+pub(crate) const UNREADABLE_DEPS: &str = "the queue takes no files until it can read the `deps`";
+
 /// The queue's response to a request that it does not accept.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
@@ -22,6 +24,8 @@ pub(crate) enum RefusalKind {
     UnknownUsage,
     /// The queue has the endpoint, but not with this HTTP method.
     UnknownMethod,
+    /// The queue takes submissions again when the files are back.
+    UnreadableDeps,
     Other,
 }
 
@@ -41,6 +45,8 @@ impl RefusalKind {
             Self::UnknownRemember
         } else if message.contains("`usage`") {
             Self::UnknownUsage
+        } else if message.contains(UNREADABLE_DEPS) {
+            Self::UnreadableDeps
         } else if message == StatusCode::METHOD_NOT_ALLOWED.as_str() {
             Self::UnknownMethod
         } else {

@@ -32,9 +32,10 @@ pub(crate) trait Source: Send + Sync {
         false
     }
 
-    /// A file in the `deps` of an item's stage that has changed since the queue has learned its content.
-    fn changed_dep(&self, _item: &Item) -> Option<PathBuf> {
-        None
+    /// Compares the `deps` of an item whose command has ended with the content that the queue knows. After an error, the
+    /// outputs are discarded. A server does this itself when it gets the report.
+    fn check_deps(&self, _item: &Item) -> Result<()> {
+        Ok(())
     }
 
     /// Whether the call that owns this queue reads the file at this path.

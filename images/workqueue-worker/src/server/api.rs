@@ -31,6 +31,7 @@ use tokio::sync::watch;
 use crate::inputs::deps::DepsError;
 use crate::protocol::calls::{CALLS, Call, QUEUE_HEADER, Received, SUBMITTED};
 use crate::protocol::outcome::RunOutcome;
+use crate::protocol::refusal::UNREADABLE_DEPS;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::{Scope, Tokens};
 use crate::server::broker::{Broker, WorkerList, release};
@@ -52,7 +53,7 @@ pub(crate) struct Api {
     pub(crate) broker: Broker,
     /// The configuration file, which is checked before each submission.
     pub(crate) pipeline_file: Option<super::pipeline_file::PipelineFile>,
-    pub(crate) deps_reader: Option<super::deps_reader::DepsReader>,
+    pub(crate) deps_reader: Option<Arc<super::deps_reader::DepsReader>>,
     pub(crate) blobs: Blobs,
     pub(crate) tokens: Tokens,
     /// Whether only programs on this machine can reach the API.
@@ -191,7 +192,7 @@ impl Api {
         }
     }
 
-    /// Reads the `deps` before the same requests as [`Api::check_file`]. Returns whether that is still going on.
+    /// Reads the `deps` before submissions and reports. Returns whether that is still going on.
     async fn check_deps(&self, request: &Request) -> Result<bool, Problem> {
         /// A client gets a response after this time, and asks again.
         const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -208,7 +209,7 @@ impl Api {
         match request {
             Request::Submit(_) => match reader.refresh(&self.broker, AGE_MAX).await {
                 Err(error) if error.is::<DepsError>() => Err(Problem::unprocessable(format!(
-                    "the queue takes no files until it can read the `deps`: {error}"
+                    "{UNREADABLE_DEPS}: {error}"
                 ))),
                 result => result.map(|()| false).map_err(|error| failed(&error)),
             },
@@ -216,6 +217,10 @@ impl Api {
                 // The submission that follows reports an error.
                 let refresh = reader.refresh(&self.broker, Duration::ZERO);
                 Ok(tokio::time::timeout(WAIT_MAX, refresh).await.is_err())
+            }
+            Request::Report(_) => {
+                reader.before_report(&self.broker).await;
+                Ok(false)
             }
             _ => Ok(false),
         }

@@ -1,11 +1,14 @@
-//! Reads the stages' `deps` before submissions, so that the queue knows which results are outdated.
+//! Reads the stages' `deps` before submissions and reports, so that the queue knows which results are outdated.
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use queue::ask;
+use queue::pipeline::{DepDigests, Pipeline};
+use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
@@ -15,39 +18,63 @@ use crate::inputs::deps::Deps;
 pub(crate) struct DepsReader {
     /// The directory with the cached digests.
     state: PathBuf,
-    /// When the queue last got the digests. `None` after a failure. The lock is held while files are read.
-    refreshed_at: Arc<Mutex<Option<Instant>>>,
+    /// When the last read began. `None` after a failure. The lock is held while files are read.
+    read_at: Arc<Mutex<Option<Instant>>>,
+    /// Whether the pipeline had `deps` at the last refresh.
+    has_deps: AtomicBool,
+    runtime: Handle,
 }
 
 impl DepsReader {
-    pub(crate) fn new(state: PathBuf) -> Self {
+    pub(crate) fn new(state: PathBuf, pipeline: &Pipeline) -> Self {
         Self {
             state,
-            refreshed_at: Arc::default(),
+            read_at: Arc::default(),
+            has_deps: pipeline.has_deps().into(),
+            runtime: Handle::current(),
         }
     }
 
-    /// Gives the queue the current digests, unless it got them within `age_max`. If the caller stops waiting, the files
-    /// are still read into the cache.
+    /// Gives the queue digests that are at most `age_max` old. If the caller stops waiting, the files are still read
+    /// into the cache.
     pub(super) async fn refresh(&self, broker: &Broker, age_max: Duration) -> Result<()> {
-        let mut refreshed_at = Arc::clone(&self.refreshed_at).lock_owned().await;
-        if refreshed_at.is_some_and(|at| at.elapsed() < age_max) {
+        let called_at = Instant::now();
+        let mut read_at = Arc::clone(&self.read_at).lock_owned().await;
+        if read_at.is_some_and(|at| at + age_max > called_at) {
             return Ok(());
         }
-        *refreshed_at = None;
+        *read_at = None;
+        let started = Instant::now();
 
         // The client's own request reports a queue that is unavailable.
         let Ok(pipeline) = broker.ask(ask::Pipeline).await else {
             return Ok(());
         };
+        self.has_deps.store(pipeline.has_deps(), Relaxed);
         if pipeline.has_deps() {
             let state = self.state.clone();
             let (lock, deps) =
-                spawn_blocking(move || (refreshed_at, Deps::read(&pipeline, &state))).await?;
-            refreshed_at = lock;
+                spawn_blocking(move || (read_at, Deps::read(&pipeline, &state))).await?;
+            read_at = lock;
             broker.ask(ask::SetDeps(deps?.digests())).await?;
         }
-        *refreshed_at = Some(Instant::now());
+        *read_at = Some(started);
         Ok(())
+    }
+
+    /// Makes sure that a command which has just ended is not recorded with content that it may not have read.
+    pub(super) async fn before_report(&self, broker: &Broker) {
+        if !self.has_deps.load(Relaxed) || broker.is_elsewhere() {
+            return;
+        }
+        if self.refresh(broker, Duration::ZERO).await.is_err() {
+            // The content is unknown, and the next submission says why. If this request fails, so does the report.
+            let _ = broker.ask(ask::SetDeps(DepDigests::new())).await;
+        }
+    }
+
+    /// Does the same as [`DepsReader::before_report`], in a thread that may block.
+    pub(super) fn before_report_blocking(&self, broker: &Broker) {
+        self.runtime.block_on(self.before_report(broker));
     }
 }

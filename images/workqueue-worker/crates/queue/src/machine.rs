@@ -380,11 +380,7 @@ impl Queue {
             Request::Forget(retention) => transaction.forget_old(retention),
             Request::ForgetReplaced(retention) => transaction.forget_replaced(retention),
             Request::ForgetInputs(ids) => transaction.forget_inputs(&ids),
-            Request::SetDeps(digests) => {
-                self.history.set_deps(&self.pipeline, digests);
-                self.stages.set_versions(self.history.versions(&self.pipeline));
-                Ok(Reply::Changed(Changed::default()))
-            }
+            Request::SetDeps(digests) => transaction.set_deps(digests),
             Request::Blobs => transaction.blobs().map(Reply::Blobs),
             // The server handles these, because it has the blobs and knows the time of retention. They only come here
             // if a server that was passing them on has taken the queue over meanwhile.

@@ -11,6 +11,7 @@ use queue::{Item, Request};
 use crate::cli::inputs::{IN_PLACE, Inputs, Origin};
 use crate::inputs::deps::Deps;
 use crate::inputs::walk::FileStatus;
+use crate::print::explain;
 use crate::protocol::reply::ReplyReceiver;
 use crate::protocol::source::Source;
 use crate::rerun::protected::Protected;
@@ -78,8 +79,15 @@ impl Source for InPlace {
         }
     }
 
-    fn changed_dep(&self, item: &Item) -> Option<PathBuf> {
-        self.deps.changed_file(&item.stage)
+    fn check_deps(&self, item: &Item) -> Result<()> {
+        if let Some(added) = self.deps.check(&item.stage)? {
+            explain(&format!(
+                "{} has appeared in the `deps` of stage {} during this call, so the next call reruns that stage",
+                added.display(),
+                item.stage
+            ));
+        }
+        Ok(())
     }
 
     fn is_input(&self, path: &Path) -> bool {

@@ -34,12 +34,10 @@ const META: &str = ".meta.json";
 /// their names.
 pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Result<Vec<File>> {
     // Otherwise the result would be stored under the digest of other content.
-    if let Some(path) = attempt.source.changed_dep(attempt.item) {
-        bail!(Conflict(format!(
-            "{} is in `deps` and has changed during this call; repeat the command",
-            path.display()
-        )));
-    }
+    attempt
+        .source
+        .check_deps(attempt.item)
+        .map_err(|error| Conflict(format!("{error:#}")))?;
     let dir = attempt.dir.path().join("out");
     match response_text {
         Some(text) if text.len() as u64 <= INLINE_BYTES_MAX && attempt.run.publish.is_none() => {

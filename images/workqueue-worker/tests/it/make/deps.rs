@@ -2,8 +2,10 @@
 
 use std::fs;
 
+use testing::{Child, wait};
+
 use super::{dry_run, make, write_stages};
-use crate::harness::{Dir, Served, assert_says};
+use crate::harness::{Dir, Served, assert_says, program};
 
 fn project(script: &str) -> Dir {
     let dir = Dir::new();
@@ -103,4 +105,84 @@ fn a_server_reads_the_files_before_each_submission_and_restarts_persistent_progr
     assert!(!output.status.success());
     assert_says(&output, "stages.infer.deps: no file matches");
     assert_eq!(served.items().len(), 1);
+}
+
+#[test]
+fn results_do_not_outlast_a_file_that_was_added_during_the_call() {
+    let dir = project("mv late.fa ref; cat {in} ref/*.fa > {out}");
+    dir.write("late.fa", "2");
+    assert_says(
+        &make(&dir, &[], 0, &["map", "trim"]),
+        "late.fa has appeared",
+    );
+    fs::remove_file(dir.path("ref/late.fa")).unwrap();
+    make(&dir, &[], 0, &["map"]);
+    assert_eq!(dir.files("out")["a"], "a1");
+    make(&dir, &[], 0, &[]);
+}
+
+/// A server whose only stage appends the file `model` to each input.
+fn served_model() -> Served {
+    let served = Served::new("");
+    let model = served.dir.path("model");
+    let keys = "stdout: out, deps: [model], publish: out, replace: true";
+    let pipeline = format!(
+        "stages: {{infer: {{run: [cat, '{{in}}', {}], {keys}}}}}",
+        model.display()
+    );
+    served.dir.write("pipeline.yaml", &pipeline);
+    served.dir.write("model", "1");
+    served.dir.write("in/a", "a");
+    served.dir.write("in/b", "b");
+    served
+}
+
+#[test]
+fn results_do_not_outlast_an_edit_that_was_made_while_items_waited() {
+    for role in ["run", "serve"] {
+        let served = served_model();
+        let input = served.dir.path("in");
+        let input = input.to_str().unwrap();
+        let _queue = served.start(role, "queue", &[]);
+        let _worker = (role == "serve").then(|| served.start("work", "worker", &["-j1"]));
+        served.ask(&["pause", "infer"]);
+        served.ask(&["submit", input]);
+        served.dir.write("model", "2");
+        served.ask(&["resume", "infer"]);
+        wait::until("the items are done", || {
+            served.items().values().all(|item| item["state"] == "done")
+        });
+        assert_eq!(
+            Vec::from_iter(served.dir.files("out").values()),
+            ["a2", "b2"]
+        );
+
+        served.dir.write("model", "1");
+        assert!(served.ask(&["submit", "--wait", input]).status.success());
+        assert_eq!(
+            Vec::from_iter(served.dir.files("out").values()),
+            ["a1", "b1"],
+            "{role}"
+        );
+    }
+}
+
+#[test]
+fn watching_waits_for_a_missing_file() {
+    let served = served_model();
+    let _queue = served.start("serve", "queue", &[]);
+    fs::remove_file(served.dir.path("model")).unwrap();
+    let input = served.dir.path("in");
+    let watcher = Child::start(program(&[
+        "submit",
+        "--watch",
+        input.to_str().unwrap(),
+        "--url",
+        &served.url(),
+    ]));
+    wait::until("the file is missed", || {
+        watcher.log().concat().contains("no file matches")
+    });
+    served.dir.write("model", "1");
+    wait::until("the inputs are submitted", || served.items().len() == 2);
 }

@@ -8,11 +8,14 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::{key, read, write};
+use super::{Changed, Reply, Transaction, key, read, write};
 use crate::id::StageName;
 use crate::pipeline::shape::Shape;
 use crate::pipeline::{DepDigests, Pipeline};
 use crate::records::Records;
+
+/// The version of a command that ran while its `deps` changed. No stage ever has it.
+const MIXED_VERSION: &str = "mixed";
 
 #[derive(Default, Deserialize, Serialize)]
 pub(super) struct History {
@@ -56,7 +59,7 @@ impl History {
         Ok(history)
     }
 
-    pub(super) fn set_deps(&mut self, pipeline: &Pipeline, deps: DepDigests) {
+    fn set_deps(&mut self, pipeline: &Pipeline, deps: DepDigests) {
         if self.deps != deps {
             self.deps = deps;
             self.has_changed = true;
@@ -101,6 +104,29 @@ impl History {
 
     pub(super) fn takers(&self, outflow: &str) -> Option<&[Taker]> {
         self.takers.get(outflow).map(Vec::as_slice)
+    }
+}
+
+impl Transaction<'_> {
+    pub(super) fn set_deps(&mut self, digests: DepDigests) -> Result<Reply> {
+        let queue = &mut *self.queue;
+        // A running command may have read either content, so its result is outdated even if the edit is undone.
+        let has_changed = |stage| queue.history.deps.get(stage) != digests.get(stage);
+        let running = queue.leases.iter().map(|lease| &lease.item);
+        let affected: Vec<_> = running
+            .filter(|item| has_changed(&item.stage))
+            .cloned()
+            .collect();
+
+        queue.history.set_deps(&queue.pipeline, digests);
+        queue
+            .stages
+            .set_versions(queue.history.versions(&queue.pipeline));
+        for mut item in affected {
+            MIXED_VERSION.clone_into(&mut item.made_by);
+            self.update(&item)?;
+        }
+        Ok(Reply::Changed(Changed::default()))
     }
 }
 
