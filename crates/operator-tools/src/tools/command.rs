@@ -33,8 +33,7 @@ pub(crate) enum ToolCommand {
     Resume,
     /// Shut down gracefully, as on SIGTERM
     Shutdown,
-    /// Reload the configuration, if the image supports it
-    Reload,
+    Reload(reload::ReloadArgs),
     Preempt(lifecycle::PreemptArgs),
     State(state::StateArgs),
     Replicate(replicate::ReplicateArgs),
@@ -58,7 +57,7 @@ impl ToolCommand {
             Self::Pause(args) => lifecycle::run_pause(ctl, args).await,
             Self::Resume => lifecycle::run_change(ctl, "resume").await,
             Self::Shutdown => lifecycle::run_change(ctl, "shutdown").await,
-            Self::Reload => reload::run_reload(ctl).await,
+            Self::Reload(args) => reload::run_reload(ctl, args).await,
             Self::Preempt(args) => lifecycle::run_preempt(ctl, args).await,
             Self::State(args) => state::run_state(ctl, args).await,
             Self::Replicate(args) => replicate::run_replicate(ctl, args).await,

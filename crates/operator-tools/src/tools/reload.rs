@@ -49,8 +49,21 @@ async fn reload(
         .map_err(|error| Problem::unprocessable(format!("{error:#}")))
 }
 
-pub(super) async fn run_reload(ctl: &Ctl<'_>) -> Result<(), Failure> {
-    match ctl.client.json(Method::POST, "reload", None).await {
+/// Reload the configuration, if the image supports it
+#[derive(Debug, clap::Args)]
+pub(crate) struct ReloadArgs {
+    /// Accept a change that was rejected as too large
+    #[arg(long)]
+    force: bool,
+}
+
+pub(super) async fn run_reload(ctl: &Ctl<'_>, args: ReloadArgs) -> Result<(), Failure> {
+    let path = if args.force {
+        "reload?force=true"
+    } else {
+        "reload"
+    };
+    match ctl.client.json(Method::POST, path, None).await {
         Ok(response) => ctl.print(response, |report: &Value| {
             format!("the configuration is reloaded: {report}")
         }),
