@@ -6,12 +6,16 @@
 mod connector;
 mod error;
 mod login;
+mod refusals;
+
+use std::sync::Arc;
 
 use routing::config::PoolConfig;
 
 pub(crate) use connector::{Connector, check_files, server_name};
 pub(crate) use error::ServerError;
 pub(crate) use login::{Login, LoginAttempt};
+pub(crate) use refusals::Refusals;
 
 /// TLS and the logins of a pool.
 #[derive(Debug, Default)]
@@ -22,6 +26,8 @@ pub(crate) struct Access {
     pub login: Option<Login>,
     /// The login at the Sentinels, if they have one of their own.
     pub sentinel_login: Option<Login>,
+    /// The commands that these logins may not send.
+    pub refusals: Arc<Refusals>,
 }
 
 impl Access {
@@ -35,6 +41,7 @@ impl Access {
         Access {
             tls: conf.tls.clone().map(Connector::new),
             login,
+            refusals: Arc::new(Refusals::new(&conf.name)),
             sentinel_login: sentinel_file
                 .map(|file| Login::from_file(conf.sentinel_user.clone(), file)),
         }

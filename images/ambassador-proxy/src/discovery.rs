@@ -221,6 +221,13 @@ async fn refresh(source: &PoolSource, discovery: &Arc<Discovery>) {
             "found the primaries of a pool; requests go to them"
         );
     }
+    if let Some(contender) = found
+        .contender
+        .as_ref()
+        .filter(|_| found.contender != known.contender)
+    {
+        warn!(pool, primary = %found.primaries[0], %contender, "all reachable Sentinels name another primary, but may be outdated; keeping the current one");
+    }
     found
         .replicas
         .sort_by_cached_key(|it| it.address.to_string());

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info};
 
 use crate::access::ServerError;
+use crate::server_link::is_about_tls;
 use crate::session::{Role, Target};
 use crate::workers::{ServedPool, Workers};
 
@@ -208,14 +209,54 @@ async fn query_version(pool: &ServedPool, index: ServerIndex, rounds: Rounds) {
     }
 }
 
-/// Connects to a server and sends a probe. Returns the text of the reply, which for [`Probe::Version`] is the version.
-async fn query(pool: &ServedPool, index: ServerIndex, probe: Probe) -> Result<String, ServerError> {
-    let server = &pool.health.servers[index];
-    let target = Target {
-        address: &server.address,
+/// Whether any server of the pool has ever replied to a client, a health check or discovery.
+pub(crate) fn has_replied(pool: &ServedPool) -> bool {
+    pool.total(|it| &it.responses) > 0
+        || pool
+            .health
+            .servers
+            .iter()
+            .any(|server| server.version().is_some())
+        || pool
+            .source
+            .discoveries
+            .iter()
+            .any(|it| it.topology().is_some())
+}
+
+/// Tries all servers of the pool at once. An error reply is a reply too.
+pub(crate) async fn replies_now(pool: &ServedPool) -> bool {
+    let mut tasks = tokio::task::JoinSet::new();
+    for (index, _) in pool.health.servers.iter_enumerated() {
+        let pool = pool.clone();
+        tasks.spawn(async move {
+            match timeout(DEFAULT_TIMEOUT, query(&pool, index, Probe::Ping)).await {
+                Ok(Ok(_)) => true,
+                Ok(Err(error)) => {
+                    is_about_tls(error.failure)
+                        || matches!(
+                            error.failure,
+                            Failure::Invalid | Failure::Handshake | Failure::Rejected
+                        )
+                }
+                Err(_) => false,
+            }
+        });
+    }
+    tasks.join_all().await.contains(&true)
+}
+
+fn target(pool: &ServedPool, index: ServerIndex) -> Target<'_> {
+    Target {
+        address: &pool.health.servers[index].address,
         access: &pool.source.access,
         timeout: pool.conf.timeout.unwrap_or(DEFAULT_TIMEOUT),
-    };
+    }
+}
+
+/// Connects to a server and sends a probe. Returns the text of the reply, which for [`Probe::Version`] is the version.
+async fn query(pool: &ServedPool, index: ServerIndex, probe: Probe) -> Result<String, ServerError> {
+    let target = target(pool, index);
     match exchange(target, &pool.conf, probe).await {
         Ok(reply) => Ok(reply),
         Err(error) => Err(target.explain(error).await),

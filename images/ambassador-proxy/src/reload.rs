@@ -10,7 +10,7 @@ use tracing::{debug, warn};
 use crate::config::args::Args;
 use crate::config::{Config, Pools, lint};
 use crate::workers::Workers;
-use crate::{addresses, discovery};
+use crate::{addresses, discovery, health_check};
 
 /// Reads the configuration file, and serves its pools instead of the present ones.
 ///
@@ -28,7 +28,23 @@ pub(crate) async fn reload(
     let pools = discovery::prepare(pools, &workers.pools()).await;
     // Without this, requests to servers with new host names would fail until the names are looked up.
     let _resolved_names = addresses::resolve_new_names(&pools).await;
-    let reload = tokio::task::spawn_blocking(move || workers.reload(pools, moved_max));
+    let mut empty_pools = Vec::new();
+    for old in workers
+        .pools()
+        .into_iter()
+        .filter(|old| !health_check::has_replied(old))
+    {
+        let new = pools
+            .iter()
+            .find(|new| new.configured.name == old.conf.name);
+        if new.is_some_and(|new| old.source.moved_share(new) > moved_max)
+            && !health_check::replies_now(&old).await
+        {
+            empty_pools.push(old.conf.name.clone());
+        }
+    }
+    let reload =
+        tokio::task::spawn_blocking(move || workers.reload(pools, moved_max, &empty_pools));
     let report = reload.await??;
     Ok(Reloaded {
         report: json!(report),

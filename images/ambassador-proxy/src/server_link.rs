@@ -37,6 +37,8 @@ pub(crate) struct ServerLink {
     pub name: Option<Arc<Name>>,
     /// Notified when the server begins to fail, and when it is ejected.
     pub check_wanted: Notify,
+    /// For a primary with replicas: the last known `master_replid`.
+    pub replication_id: Mutex<Option<String>>,
     /// Unix time at which the server was last ejected, in µs. 0 if never.
     ejected_at_us: AtomicU64,
     /// The refusals that were logged since a login has worked.
@@ -64,6 +66,7 @@ impl ServerLink {
             source: Mutex::new(source.clone()),
             name: name_of(&server.address),
             check_wanted: Notify::new(),
+            replication_id: Mutex::default(),
             ejected_at_us: AtomicU64::new(0),
             logged_refusals: Mutex::default(),
             failing: Mutex::default(),

@@ -19,7 +19,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use crate::access::{Access, Login, LoginAttempt, ServerError};
+use crate::access::{Access, Login, LoginAttempt, Refusals, ServerError};
 pub(crate) use reply::Reply;
 
 /// Longest reply, in bytes. A cluster whose slots are scattered has long ones.
@@ -60,6 +60,8 @@ pub(crate) struct Session {
     /// Received bytes that belong to the next replies.
     input: Vec<u8>,
     timeout: Duration,
+    address: Address,
+    refusals: Arc<Refusals>,
 }
 
 // === impl Target ===
@@ -80,6 +82,8 @@ impl Target<'_> {
         Ok(Session {
             stream,
             input: Vec::new(),
+            address: self.address.clone(),
+            refusals: Arc::clone(&self.access.refusals),
             timeout: self.timeout,
         })
     }
@@ -177,8 +181,20 @@ impl Session {
         Err(ServerError::new(Failure::Handshake, detail))
     }
 
-    /// Sends Redis commands together, and returns their replies.
+    /// Sends Redis commands together, and returns their replies. A missing permission gets into the log and the status.
     pub(crate) async fn query<const N: usize>(
+        &mut self,
+        commands: [&[&str]; N],
+    ) -> Result<[Reply; N], ServerError> {
+        let replies = self.attempt(commands).await?;
+        for (command, reply) in commands.into_iter().zip(&replies) {
+            self.refusals.note(&self.address, command, reply.refusal());
+        }
+        Ok(replies)
+    }
+
+    /// Does the same as [`Session::query`] for commands that have an alternative, so that a refusal does not matter.
+    pub(crate) async fn attempt<const N: usize>(
         &mut self,
         commands: [&[&str]; N],
     ) -> Result<[Reply; N], ServerError> {

@@ -25,6 +25,8 @@ pub(crate) struct Topology {
     pub slots: Vec<SlotRange>,
     /// Grows with each failover, which identifies the more recent of two reports.
     pub epoch: u64,
+    /// The primary that the reachable Sentinels name instead, if they are a minority with an earlier epoch.
+    pub contender: Option<Address>,
     /// All nodes of a cluster that can be queried, beginning with the one that reported this topology.
     pub nodes: Vec<Address>,
     /// The IDs of the nodes of a cluster, which distinguish it from other clusters.

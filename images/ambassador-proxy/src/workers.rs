@@ -62,7 +62,7 @@ pub(crate) enum ReloadError {
     /// More keys would move to other servers than `--reload-moved-max` allows.
     #[error(
         "pool {pool}: the new configuration would move {:.1} % of the keys to other servers, more \
-         than the limit of {:.1} % (--reload-moved-max); to apply it anyway, send POST \
+         than the limit of {:.1} % (--reload-moved-max); to apply it anyway, run `ctl reload --force` or send POST \
          /mgmt/v1/reload?force=true",
         .share * 100.0,
         .limit * 100.0
@@ -158,7 +158,7 @@ impl Workers {
         MonotonicMs::after_origin(self.clock.elapsed())
     }
 
-    /// Serves these pools and no others, and waits until all workers do so.
+    /// Serves these pools and no others, and waits until all workers do so. The `empty_pools` have no keys to move.
     ///
     /// # Errors
     /// A pool would move a larger share of its keys than `moved_max`, or the address of a new pool cannot be bound. The
@@ -167,6 +167,7 @@ impl Workers {
         &self,
         pools: Vec<PoolSource>,
         moved_max: f64,
+        empty_pools: &[String],
     ) -> Result<ReloadReport, ReloadError> {
         let old_pools = self.pools();
         let mut report = ReloadReport::default();
@@ -177,7 +178,7 @@ impl Workers {
                 continue;
             };
             let share = old.source.moved_share(source);
-            if share > moved_max {
+            if share > moved_max && !empty_pools.contains(&pool.name) {
                 return Err(ReloadError::MovesTooMuch {
                     pool: pool.name.clone(),
                     share,
@@ -406,6 +407,13 @@ impl ServedPool {
         }
         let old_health = previous.map(|previous| &*previous.health);
         let health = PoolHealth::new(&conf, old_health, |index| links[index].clone());
+        for (index, server) in conf.servers.iter_enumerated() {
+            let is_new = old_health.is_none_or(|old| old.position(server).is_none());
+            if is_new && conf.is_replica(index) && conf.has_sentinels() {
+                // Only its first health check shows whose data a replica has.
+                health.servers[index].set_bypassed(true);
+            }
+        }
 
         let mut counters = Vec::with_capacity(workers);
         for worker in 0..workers {

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use management::facts::{Facts, Level, Table, event_lifetime};
 use routing::ejection::Server;
+use routing::rejections::Remedy;
 use timestamps::MonotonicUs;
 
 use crate::server_link::ServerLink;
@@ -57,6 +58,16 @@ pub(super) fn describe(pools: &[ServedPool], now: MonotonicUs, facts: &mut Facts
                 "check the addresses and passwords of the pool's Sentinels or cluster nodes";
             facts.report(Level::Trouble, "discovery", &text, remedy);
         }
+        add_contenders(pool, facts);
+        for refusal in pool.source.access.refusals.describe() {
+            let remedy = "allow this command and its channels in the ACL of the pool's user";
+            facts.report(
+                Level::Warning,
+                "permission",
+                &format!("pool {name}: {refusal}"),
+                remedy,
+            );
+        }
         if let Some(cause) = replica_problem(pool) {
             let remedy = "check the replicas and their link to the primary; other servers take their reads meanwhile";
             facts.report(
@@ -76,23 +87,53 @@ pub(super) fn describe(pools: &[ServedPool], now: MonotonicUs, facts: &mut Facts
             );
         }
         for rejection in pool.health.rejections.since(recent_since, &pool.conf) {
-            let text = format!("pool {name} has rejected {}", rejection.request);
-            facts.report(
-                Level::Warning,
-                "rejected request",
-                &text,
-                rejection.remedy.advice(),
-            );
+            let request = &rejection.request;
+            let (finding, text) = match rejection.remedy {
+                Remedy::AclUser => (
+                    "ACL user",
+                    format!("pool {name} does not enforce the permissions of {request}"),
+                ),
+                _ => (
+                    "rejected request",
+                    format!("pool {name} has rejected {request}"),
+                ),
+            };
+            facts.report(Level::Warning, finding, &text, rejection.remedy.advice());
         }
     }
     facts.note("clients", &clients.to_string());
     facts.add_table(servers);
 }
 
+/// Reports each primary that no reachable Sentinel names.
+fn add_contenders(pool: &ServedPool, facts: &mut Facts) {
+    for topology in pool
+        .source
+        .discoveries
+        .iter()
+        .filter_map(|it| it.topology())
+    {
+        let Some(contender) = &topology.contender else {
+            continue;
+        };
+        let text = format!(
+            "pool {} writes to {}, but all reachable Sentinels name another primary, {contender}",
+            pool.conf.name, topology.primaries[0]
+        );
+        let remedy = format!(
+            "bring back a majority of the listed Sentinels, or restart the proxy if {contender} is right"
+        );
+        facts.report(Level::Trouble, "primary", &text, &remedy);
+    }
+}
+
 /// Why a pool that should read from replicas does not use all of them.
 fn replica_problem(pool: &ServedPool) -> Option<String> {
     let conf = &pool.conf;
-    if let Some((server, link)) = pool.servers().find(|(server, _)| server.is_bypassed()) {
+    if let Some((server, link)) = pool
+        .servers()
+        .find(|(server, link)| server.is_bypassed() && link.is_failing())
+    {
         let reason = link.failure_reason().unwrap_or_default();
         return Some(format!("{} is failing: {reason}", server.label));
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use management::settings::Field;
 use management::settings::values::FilePath;
 use management::{ConfigError, Secret, reload_on_change};
-use routing::config::TlsConfig;
+use routing::config::{Password, TlsConfig};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -80,11 +80,27 @@ fn tls_mapping(value: &Field<'_>) -> Result<TlsConfig, ConfigError> {
     })
 }
 
-/// Checks that the file of the key `value` has a password.
-pub(super) fn check_password_file(value: &Field<'_>, path: &Path) -> Result<(), ConfigError> {
+/// Reads the file that the key `value` names.
+pub(super) fn read_password_file(value: &Field<'_>, path: &Path) -> Result<Secret, ConfigError> {
     reload_on_change(path);
-    match Secret::read(path) {
-        Ok(_) => Ok(()),
-        Err(error) => Err(value.error(format!("cannot read {}: {error}", path.display()))),
+    Secret::read(path)
+        .map_err(|error| value.error(format!("cannot read {}: {error}", path.display())))
+}
+
+/// Reads the file of `client_password_file`, which has one password per line.
+pub(super) fn client_passwords(
+    value: &Field<'_>,
+    path: &Path,
+) -> Result<Vec<Password>, ConfigError> {
+    let text = read_password_file(value, path)?;
+    let lines = text
+        .expose()
+        .split(['\r', '\n'])
+        .filter(|line| !line.trim().is_empty());
+    let passwords: Vec<_> = lines.map(|line| Password::from(line.to_owned())).collect();
+    if !(1..=2).contains(&passwords.len()) {
+        let found = format!("{} passwords in {}", passwords.len(), path.display());
+        return Err(value.unexpected(&found, "one line with a password, or two during a rotation"));
     }
+    Ok(passwords)
 }

@@ -36,6 +36,7 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
         ("passthrough", pool.passthrough),
         ("sentinel", pool.sentinel.is_some()),
         ("sentinel_shards", true),
+        ("client_password_file", true),
         ("server_password_file", pool.server_password_file.is_some()),
     ];
     for (key, is_set) in redis_keys {
@@ -49,7 +50,12 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
         refuse("flush_all", &in_this_pool("flush_all"), expected);
     }
 
-    if is_redis && pool.redis_auth.is_none() {
+    if pool.redis_auth.is_some() {
+        let found = "both \"redis_auth\" and \"client_password_file\"";
+        let expected = "only one of them; put the servers' password into \"server_password_file\"";
+        refuse("client_password_file", found, expected);
+    }
+    if is_redis && !pool.requires_password() {
         let expected = "\"redis_auth\" as well, because a user needs a password";
         refuse("redis_user", &in_this_pool("redis_user"), expected);
     }

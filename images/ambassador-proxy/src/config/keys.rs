@@ -101,7 +101,7 @@ pool_keys! {
     compat: CompatWord => compat,
     /// For an ejected server's keys: `remap` uses the other servers, like nutcracker; `fail_fast` returns an error.
     eject_mode: EjectModeWord => eject_mode,
-    /// ACL user for `redis_auth`.
+    /// ACL user for `redis_auth` or `client_password_file`.
     redis_user: Option<String>,
     /// Allow `HELLO 3` if all servers run Redis 6 or later.
     resp3: Flag => resp3,
@@ -134,6 +134,8 @@ pool_keys! {
     sentinel_user: Option<String>,
     /// File with the Sentinels' password. Defaults to the servers' password.
     sentinel_password_file: Option<FilePath>,
+/// File with the password required from clients, instead of `redis_auth`. A second line has a second valid password.
+pub(super) client_password_file: Option<FilePath>,
     /// ACL user for `server_password_file`.
     server_user: Option<String>,
     /// File with the servers' password, reread for each new connection. Clients then need no password.

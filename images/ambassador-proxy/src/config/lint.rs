@@ -309,7 +309,7 @@ impl Linter<'_> {
             }
         }
         let is_open = listen.is_some_and(|(_, host)| host == "0.0.0.0" || host == "::");
-        if is_open && pool.redis_auth.is_none() {
+        if is_open && !pool.requires_password() {
             let message = format!(
                 "the pool listens on {} without a password: every machine that can reach the port can \
                  read and change the data",

@@ -165,6 +165,10 @@ impl Reader {
             .as_ref()
             .map(|shards| shards.field(body));
         let tls = keys.tls.as_ref().map(|tls| tls.field(body));
+        let client_password_file = keys
+            .client_password_file
+            .as_ref()
+            .map(|file| file.0.clone());
         let mut pool = keys.into_pool(name.text.clone(), name.line);
         if let Some(shards) = &shards {
             pool.sentinel_shards = self.servers(shards, shard, SHARD_FORM).into();
@@ -181,6 +185,12 @@ impl Reader {
             Some(Ok(settings)) => pool.tls = settings,
             Some(Err(problem)) => self.problems.push(problem),
             None => {}
+        }
+        if let Some(path) = client_password_file {
+            match access::client_passwords(&body.at("client_password_file"), &path) {
+                Ok(passwords) => pool.client_passwords = passwords,
+                Err(problem) => self.problems.push(problem),
+            }
         }
         self.check(&pool, body, self.problems.len() == problems_before);
         self.check_password_files(&pool, body);
@@ -216,7 +226,7 @@ impl Reader {
         ];
         for (key, path) in files {
             if let Some(path) = path {
-                let result = access::check_password_file(&body.at(key), path);
+                let result = access::read_password_file(&body.at(key), path);
                 self.problems.extend(result.err());
             }
         }

@@ -1,39 +1,27 @@
-//! Queries Sentinels for the primary, and listens for their reports of a failover.
+//! Queries Sentinels for the primary.
+
+mod failovers;
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use retry_policy::RetryPolicy;
 use routing::Failure;
 use routing::config::Address;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::{log_result, target};
 use crate::access::ServerError;
 use crate::session::{Reply, Role, Session, Target};
 use crate::source::PoolSource;
-use crate::topology::{Discovery, Promotion, Replica, Topology};
+use crate::topology::{Discovery, Replica, Topology};
+pub(super) use failovers::listen;
 
 /// Timeout for the current primary. If that hangs, it must not delay the detection of a failover.
 const RECHECK_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long the other Sentinels may take after the first one has named a primary.
 const OTHERS_WITHIN: Duration = Duration::from_millis(200);
-/// Pauses before subscribing again.
-const RESUBSCRIBE: RetryPolicy = RetryPolicy {
-    first_pause: Duration::from_millis(500),
-    pause_max: Duration::from_secs(10),
-};
-/// The Sentinel that leads a failover publishes this when it has instructed a replica to become the primary. It names
-/// the new primary up to a second later, and writes to the former one would be lost meanwhile.
-const PROMOTION_CHANNEL: &str = "+failover-state-wait-promotion";
-const SUBSCRIBE: [&str; 4] = [
-    "SUBSCRIBE",
-    PROMOTION_CHANNEL,
-    "+promoted-slave",
-    "+switch-master",
-];
 /// How long a promoted replica stays the primary of the pool if no Sentinel names it.
 const PROMOTION_COUNTS_FOR: Duration = Duration::from_secs(10);
 
@@ -94,7 +82,12 @@ pub(super) async fn find(
         if !current.is_empty() {
             reports = current;
         } else if may_be_primary(source, &known.primary).await {
-            return Ok(known.clone().into());
+            // Right after a promotion, the proxy is ahead of the Sentinels.
+            let contender = promotion.is_none().then(|| reports[0].primary.clone());
+            return Ok(Topology {
+                contender,
+                ..known.clone().into()
+            });
         }
     }
     if promotion.is_some() {
@@ -178,11 +171,9 @@ async fn query(
     address: &Address,
     name: &str,
 ) -> Result<PrimaryReport, ServerError> {
-    let commands: [&[&str]; 2] = [
-        &["SENTINEL", "MASTER", name],
-        &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name],
-    ];
-    let (mut session, [state, primary]) = open_and_query(source, address, commands).await?;
+    let [state, primary] = primary_queries(name);
+    let (mut session, [state, primary]) =
+        open_and_query(source, address, [&state, &primary]).await?;
     let primary = primary.checked()?;
     let [host, port] = primary.items() else {
         let detail = format!("the Sentinel knows no primary with the name {name:?}");
@@ -196,13 +187,12 @@ async fn query(
 
     let mut replicas = Vec::new();
     if source.configured.read_from_replicas {
-        // Every version knows this name of the subcommand.
-        let [list] = session.query([&["SENTINEL", "SLAVES", name]]).await?;
+        let list = list_replicas(&mut session, name).await?;
         let addresses = list
             .items()
             .iter()
             .filter(|it| !field(it, "flags").contains("s_down"))
-            .filter_map(|it| address_of(field(it, "ip"), field(it, "port")));
+            .filter_map(address_in);
         replicas.extend(
             addresses
                 .filter(|it| *it != primary)
@@ -217,6 +207,28 @@ async fn query(
         epoch,
         replicas,
     })
+}
+
+/// The commands that return the state and the address of a primary.
+fn primary_queries(name: &str) -> [[&str; 3]; 2] {
+    [
+        ["SENTINEL", "MASTER", name],
+        ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name],
+    ]
+}
+
+/// Redis before 5.0 has only the first name of this subcommand, and an ACL may allow either one.
+async fn list_replicas(session: &mut Session, name: &str) -> Result<Reply, ServerError> {
+    if let [list @ Reply::List(_)] = session.attempt([&["SENTINEL", "SLAVES", name]]).await? {
+        return Ok(list);
+    }
+    let [list] = session.query([&["SENTINEL", "REPLICAS", name]]).await?;
+    Ok(list)
+}
+
+/// The address in a Sentinel's reply about a server.
+fn address_in(description: &Reply) -> Option<Address> {
+    address_of(field(description, "ip"), field(description, "port"))
 }
 
 /// Returns a field of a Sentinel's reply about a server, or an empty value if the field is missing.
@@ -273,67 +285,6 @@ async fn role(target: Target<'_>) -> Role {
         Ok(mut session) => session.role().await,
         Err(_) => Role::Unknown,
     }
-}
-
-/// Requests a refresh whenever this Sentinel reports a failover. Never returns.
-pub(super) async fn listen(source: PoolSource, address: Address) {
-    let mut backoff = RESUBSCRIBE.backoff();
-    loop {
-        // The regular queries log the errors of a Sentinel.
-        if let Ok((session, [Reply::List(_)])) =
-            open_and_query(&source, &address, [&SUBSCRIBE]).await
-        {
-            backoff.reset();
-            report_failovers(&source, session).await;
-        }
-        sleep(backoff.next_pause()).await;
-    }
-}
-
-/// Reads the messages of a subscription until its connection fails.
-async fn report_failovers(source: &PoolSource, mut session: Session) {
-    // There may have been a failover before the subscription began.
-    for discovery in source.discoveries.iter() {
-        discovery.wanted.notify_one();
-    }
-    while let Ok(message) = session.message().await {
-        if let [kind, channel, text] = message.items()
-            && kind.text() == "message"
-        {
-            report_failover(source, channel.text(), text.text());
-        }
-    }
-}
-
-fn report_failover(source: &PoolSource, channel: &str, text: &str) {
-    // A message about a replica names its primary after `@`, and any other one begins with that name.
-    let about_primary = text.split_once(" @ ").map_or(text, |(_, rest)| rest);
-    let name = about_primary.split(' ').next();
-    for discovery in source
-        .discoveries
-        .iter()
-        .filter(|it| it.primary_name.as_deref() == name)
-    {
-        if channel == PROMOTION_CHANNEL
-            && let Some(promotion) = read_promotion(text)
-        {
-            discovery.set_promotion(promotion);
-        }
-        discovery.expect_change();
-    }
-}
-
-/// Reads `slave NAME HOST PORT @ NAME HOST PORT`, which has the replica and then its primary.
-fn read_promotion(text: &str) -> Option<Promotion> {
-    let words: Vec<&str> = text.split(' ').collect();
-    let [_, _, host, port, "@", _, former_host, former_port] = words[..] else {
-        return None;
-    };
-    Some(Promotion {
-        replica: address_of(host, port)?,
-        former_primary: address_of(former_host, former_port)?,
-        announced_at: Instant::now(),
-    })
 }
 
 fn address_of(host: &str, port: &str) -> Option<Address> {

@@ -136,6 +136,7 @@ impl View {
                 primaries,
                 replicas,
                 epoch: epoch.and_then(|text| text.parse().ok()).unwrap_or(0),
+                contender: None,
                 nodes: to_query,
                 node_ids: nodes.iter().map(|node| node.id.to_owned()).collect(),
             },

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cache_protocol::replication::is_usable_replica;
+use routing::config::Address;
 use routing::{Failure, ServerIndex};
 use tokio::time::{sleep, timeout};
 
-use super::{DEFAULT_TIMEOUT, RETRY_PAUSE};
+use super::{RETRY_PAUSE, target};
 use crate::access::ServerError;
-use crate::session::Target;
+use crate::session::Reply;
 use crate::workers::{ServedPool, Workers};
 
 /// The further pause between two checks of a replica that works.
@@ -20,11 +21,14 @@ pub(super) async fn watch(workers: Arc<Workers>, pool: ServedPool, index: Server
     let link = &pool.links[index];
     loop {
         match check(&pool, index).await {
-            Ok(()) => {
+            Ok(info) => {
                 link.note_recovery();
                 server.set_bypassed(false);
-                // A failed read ends this wait early.
-                let _ = timeout(PAUSE_AT_REST, link.check_wanted.notified()).await;
+                // A replica without a link may be about to load the data of another primary.
+                if has_link(&info) {
+                    // A failed read ends this wait early.
+                    let _ = timeout(PAUSE_AT_REST, link.check_wanted.notified()).await;
+                }
             }
             Err(error) => {
                 link.note_error(&error);
@@ -37,13 +41,9 @@ pub(super) async fn watch(workers: Arc<Workers>, pool: ServedPool, index: Server
     }
 }
 
-async fn check(pool: &ServedPool, index: ServerIndex) -> Result<(), ServerError> {
-    let target = Target {
-        address: &pool.health.servers[index].address,
-        access: &pool.source.access,
-        timeout: pool.conf.timeout.unwrap_or(DEFAULT_TIMEOUT),
-    };
-    let mut session = target.open_and_log_in().await?;
+/// Returns the reply to `INFO replication` if the replica may serve reads.
+async fn check(pool: &ServedPool, index: ServerIndex) -> Result<Reply, ServerError> {
+    let mut session = target(pool, index).open_and_log_in().await?;
     // A server that is loading refuses `PING`.
     let [pong, info] = session.query([&["PING"], &["INFO", "replication"]]).await?;
     pong.checked()?;
@@ -51,8 +51,64 @@ async fn check(pool: &ServedPool, index: ServerIndex) -> Result<(), ServerError>
         let [reply] = session.query([&["READONLY"]]).await?;
         reply.checked()?;
     }
-    if !is_usable_replica(info.checked()?.text()) {
+    let info = info.checked()?;
+    if !is_usable_replica(info.text()) {
         return Err(Failure::NotInSync.into());
     }
-    Ok(())
+    // In a cluster, a replica redirects the keys of other primaries itself.
+    if pool.conf.has_sentinels() {
+        check_origin(pool, index, &info).await?;
+    }
+    Ok(info)
+}
+
+/// Fails if the replica has the data of another primary. Sentinel keeps listing a replica that was moved.
+///
+/// Addresses differ behind NAT, but a primary and its replicas have the same replication ID.
+async fn check_origin(
+    pool: &ServedPool,
+    index: ServerIndex,
+    info: &Reply,
+) -> Result<(), ServerError> {
+    let (Some(id), Some(primary)) = (
+        info.info("master_replid"),
+        pool.conf.primary_of_replica(index),
+    ) else {
+        return Ok(());
+    };
+    let expected = &pool.health.servers[primary].address;
+    let followed = Address::Tcp {
+        host: info.info("master_host").unwrap_or_default().to_owned(),
+        port: info
+            .info("master_port")
+            .and_then(|port| port.parse().ok())
+            .unwrap_or_default(),
+    };
+    let known_id = &pool.links[primary].replication_id;
+    if has_link(info) && followed == *expected {
+        *known_id.lock() = Some(id.to_owned());
+    }
+
+    // While the primary is down, its last ID counts.
+    let is_confirmed = known_id.lock().as_deref() == Some(id);
+    if !is_confirmed && let Some(current) = replication_id(pool, primary).await {
+        *known_id.lock() = Some(current);
+    }
+    if known_id.lock().as_deref().is_none_or(|known| known == id) {
+        return Ok(());
+    }
+    let detail = format!(
+        "it follows {followed}, and lacks the data of {expected}; if it was moved, send SENTINEL RESET"
+    );
+    Err(ServerError::new(Failure::NotInSync, detail))
+}
+
+async fn replication_id(pool: &ServedPool, index: ServerIndex) -> Option<String> {
+    let mut session = target(pool, index).open_and_log_in().await.ok()?;
+    let [info] = session.query([&["INFO", "replication"]]).await.ok()?;
+    info.info("master_replid").map(str::to_owned)
+}
+
+fn has_link(info: &Reply) -> bool {
+    info.info("master_link_status") == Some("up")
 }

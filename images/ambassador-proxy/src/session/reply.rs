@@ -29,6 +29,18 @@ impl Reply {
         }
     }
 
+    /// The text of an error which says that an ACL or `rename-command` forbids the command.
+    pub(crate) fn refusal(&self) -> Option<&str> {
+        match self {
+            Reply::Error(text)
+                if text.starts_with("NOPERM") || text.starts_with("ERR unknown command") =>
+            {
+                Some(text)
+            }
+            _ => None,
+        }
+    }
+
     /// The string or number. Empty for any other reply.
     pub(crate) fn text(&self) -> &str {
         match self {

@@ -131,3 +131,56 @@ fn a_full_server_is_not_reported_as_a_wrong_password() {
             .contains("max number of clients")
     });
 }
+
+#[test]
+fn clients_need_one_of_the_passwords_in_their_file() {
+    for passthrough in [false, true] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, "old\n").unwrap();
+        let keys = format!(
+            "  passthrough: {passthrough}\n  client_password_file: {}\n",
+            file.path().display()
+        );
+        let setup = Setup::start("one", &keys);
+        let mut connected = Client::connect(setup.port);
+        assert!(connected.query(&["GET", "a"]).starts_with("-NOAUTH"));
+        assert_eq!(connected.query(&["AUTH", "old"]), OK);
+
+        for (text, status, valid) in [
+            ("\u{feff}old\r\nnew\r\n\r\n", 200, &["old", "new"][..]),
+            ("new", 200, &["new"]),
+            (" \n", 422, &["new"]),
+        ] {
+            fs::write(&file, text).unwrap();
+            assert_eq!(setup.proxy.post("/mgmt/v1/reload").status, status);
+            for password in ["old", "new", "one", ""] {
+                let is_accepted = Client::query_once(setup.port, &["AUTH", password]) == OK;
+                assert_eq!(
+                    is_accepted,
+                    valid.contains(&password),
+                    "{password} with {text:?}"
+                );
+            }
+            assert_eq!(connected.query(&["SET", "a", "1"]), OK);
+        }
+        connected.query(&["RESET"]);
+        assert!(connected.query(&["GET", "a"]).starts_with("-NOAUTH"));
+    }
+}
+
+#[test]
+fn an_acl_user_that_is_not_enforced_causes_a_warning() {
+    let setup = Setup::start("one", "");
+    for user in ["app", "default", "reader"] {
+        assert_eq!(
+            Client::query_once(setup.port, &["AUTH", user, "secret"]),
+            OK
+        );
+    }
+    setup.proxy.wait_for_status(&["WARNING", "the user reader"]);
+    setup.proxy.wait_for_log(&["does not enforce", "reader"]);
+    assert_eq!(
+        setup.proxy.log().matches("has named an ACL user").count(),
+        1
+    );
+}

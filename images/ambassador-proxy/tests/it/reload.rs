@@ -476,3 +476,24 @@ fn a_pool_with_a_new_address_closes_its_clients_after_their_replies() {
         (&b"$1\r\nv\r\n"[..], End::Open)
     );
 }
+
+#[test]
+fn the_limit_guards_only_a_pool_whose_server_has_replied() {
+    let mut server = Server::redis(&[]);
+    let port = free_port();
+    let config = |server: u16| {
+        format!(
+            "db: {{listen: '127.0.0.1:{port}', redis: true, servers: ['127.0.0.1:{server}:1']}}"
+        )
+    };
+    let proxy = Proxy::start(&config(free_port()), &[]);
+    fs::write(&proxy.file, config(server.port)).unwrap();
+    assert_eq!(proxy.ctl("reload").code, Some(0));
+    assert_eq!(Client::query_once(port, &["SET", "a", "1"]), "+OK\r\n");
+    assert!(Client::query_once(port, &["INFO"]).contains("\r\narch_bits:64\r\n"));
+
+    server.kill();
+    fs::write(&proxy.file, config(free_port())).unwrap();
+    assert!(proxy.ctl("reload").stderr.contains("ctl reload --force"));
+    assert_eq!(proxy.ctl("reload --force").code, Some(0));
+}

@@ -1,5 +1,7 @@
 //! Tests that the proxy follows the primary that real Sentinels name.
 
+mod permissions;
+
 use std::fs;
 use std::net::TcpListener;
 
@@ -17,6 +19,12 @@ pub(crate) struct LoneSentinel {
 }
 
 impl LoneSentinel {
+    fn wait_for_replica(&self) {
+        wait_until("the Sentinel knows a working replica", || {
+            Client::query_once(self.port, &["SENTINEL", "REPLICAS", GROUP]).contains("\r\nok\r\n")
+        });
+    }
+
     /// Starts a Sentinel that names `primary`, as the result of the failover `epoch`. `lines` are further settings.
     pub(crate) fn start(name: &str, primary: &str, epoch: u32, lines: &str) -> LoneSentinel {
         let port = free_port();
@@ -402,4 +410,60 @@ fn a_sentinel_that_missed_a_failover_does_not_lead_back_to_the_deposed_primary()
     present.kill();
     write_after_a_whole_round();
     assert_eq!(deposed.query(&["exists", "count"]), "0");
+}
+
+#[test]
+fn a_primary_that_no_reachable_sentinel_names_is_trouble() {
+    let servers = [Redis::start(&[]), Redis::start(&[])];
+    let sentinel = LoneSentinel::start(GROUP, &local(&servers[0]), 3, "");
+    let port = free_port();
+    let proxy = Proxy::start(&pool(port, &[sentinel.port, free_port()], ""), &[]);
+    assert_first_request_works(&proxy, &mut Client::connect(port));
+
+    Client::query_once(sentinel.port, &["SENTINEL", "REMOVE", GROUP]);
+    monitor(sentinel.port, GROUP, &servers[1]);
+    let [current, named] = servers
+        .each_ref()
+        .map(|it| format!("127.0.0.1:{}", it.port));
+    proxy.wait_for_status(&[
+        "TROUBLE",
+        &format!("writes to {current}"),
+        &named,
+        "restart the proxy",
+    ]);
+    assert_eq!(Client::query_once(port, &["EXISTS", "first"]), ":1\r\n");
+}
+
+#[test]
+fn a_replica_serves_reads_under_any_name_of_its_primary_but_not_for_another_primary() {
+    let primary = Redis::start(&[]);
+    let other = Redis::start(&[]);
+    primary.query(&["set", "key", "1"]);
+    let replica = primary.replica(&[]);
+    let sentinel = LoneSentinel::start(GROUP, &format!("localhost {}", primary.port), 0, "");
+    sentinel.wait_for_replica();
+    let start = || {
+        let port = free_port();
+        (
+            Proxy::start(
+                &pool(port, &[sentinel.port], "  read_from_replicas: true\n"),
+                &[],
+            ),
+            port,
+        )
+    };
+    let read = |port| assert_eq!(Client::query_once(port, &["EXISTS", "key"]), ":1\r\n");
+    let (proxy, port) = start();
+    wait_until("the replica serves reads", || {
+        read(port);
+        replica
+            .query(&["info", "commandstats"])
+            .contains("cmdstat_exists")
+    });
+
+    replica.query(&["replicaof", "127.0.0.1", &other.port.to_string()]);
+    proxy.wait_for_status(&[&format!("follows 127.0.0.1:{}", other.port)]);
+    read(port);
+    let (_restarted, port) = start();
+    read(port);
 }

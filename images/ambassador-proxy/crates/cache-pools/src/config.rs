@@ -134,6 +134,8 @@ pub struct PoolConfig {
     pub preconnect: bool,
     /// Password that clients must send, and that the proxy sends to servers.
     pub redis_auth: Option<Password>,
+    /// The passwords in `client_password_file`. A client needs one of them, and servers get none.
+    pub client_passwords: Vec<Password>,
     /// Redis user that belongs to `redis_auth`, for clients and for servers.
     pub redis_user: Option<String>,
     /// Number of the database that is used on the servers.
@@ -250,6 +252,16 @@ fn write_host(f: &mut fmt::Formatter<'_>, host: &str, port: u16) -> fmt::Result 
 // === impl Password ===
 
 impl Password {
+    /// Compares all bytes, so that the duration does not reveal how many of them were right.
+    pub fn matches(&self, given: &[u8]) -> bool {
+        let differences = self
+            .0
+            .bytes()
+            .zip(given)
+            .fold(0, |sum, (a, b)| sum | (a ^ b));
+        self.0.len() == given.len() && differences == 0
+    }
+
     /// Returns the password itself. This is the only way to get it, so a search for `expose` finds all uses.
     pub fn expose(&self) -> &str {
         &self.0
@@ -289,6 +301,7 @@ impl Default for PoolConfig {
             reuseport: false,
             preconnect: false,
             redis_auth: None,
+            client_passwords: Vec::new(),
             redis_user: None,
             redis_db: 0,
             server_connections: 1,
@@ -322,6 +335,11 @@ impl Default for PoolConfig {
 }
 
 impl PoolConfig {
+    /// Whether clients must authenticate with the proxy.
+    pub fn requires_password(&self) -> bool {
+        self.redis_auth.is_some() || !self.client_passwords.is_empty()
+    }
+
     /// Whether the proxy authenticates with the servers.
     pub fn has_password(&self) -> bool {
         self.redis_auth.is_some() || self.server_password_file.is_some()
@@ -349,6 +367,12 @@ impl PoolConfig {
     #[inline]
     pub fn primaries(&self) -> &[ServerConfig] {
         &self.servers.as_slice()[..self.servers.len() - self.replica_of.len()]
+    }
+
+    /// The primary that a server follows. `None` if the server is a primary itself.
+    pub fn primary_of_replica(&self, server: ServerIndex) -> Option<ServerIndex> {
+        let position = server.position().checked_sub(self.primaries().len())?;
+        self.replica_of.get(position).copied()
     }
 
     /// The index of the first primary for which `predicate` is true.

@@ -33,6 +33,8 @@ pub enum Remedy {
     Password,
     /// The client must use memcached's text protocol.
     TextProtocol,
+    /// `passthrough: true`, or a pool for each user. The client has named an ACL user, and was served as another one.
+    AclUser,
 }
 
 /// A kind of request that was rejected.
@@ -72,6 +74,9 @@ impl Remedy {
             Self::RequestMax(_) => "raise the pool's request_max",
             Self::OwnConnections(_) => "raise the pool's own_connections",
             Self::Password => "set server_password_file or redis_auth in the pool",
+            Self::AclUser => {
+                "give this user a pool with its own server_user or, with one server, set passthrough: true"
+            }
             Self::TextProtocol => "configure the client for memcached's text or meta protocol",
         }
     }
@@ -81,7 +86,7 @@ impl Remedy {
             Self::FlushAll => pool.flush_all,
             Self::KeyspaceCommands => pool.keyspace_commands || pool.passthrough,
             Self::SplitTransactions => pool.split_transactions,
-            Self::Passthrough => pool.passthrough,
+            Self::Passthrough | Self::AclUser => pool.passthrough,
             Self::Database(number) => pool.passthrough || u64::from(pool.redis_db) == number,
             Self::Friendly => pool.compat != Compat::Strict,
             Self::Strict => pool.compat == Compat::Strict,

@@ -45,7 +45,7 @@ mod time;
 
 use cache_protocol::failure;
 
-pub use cache_pools::{config, counters, ejection, placement, slots};
+pub use cache_pools::{config, counters, ejection, placement, rejections, slots};
 pub use connection::upstream::ConnectionState;
 pub use events::Core;
 #[cfg(any(test, feature = "simulation"))]

@@ -133,6 +133,24 @@ impl Proxy {
             .to_owned()
     }
 
+    /// Runs `ctl` with these arguments.
+    pub(crate) fn ctl(&self, arguments: &str) -> Finished {
+        run(
+            &format!("ctl --admin-addr {} {arguments}", self.admin),
+            Path::new("/"),
+        )
+    }
+
+    /// Waits until the output of `ctl status` has all `parts`.
+    pub(crate) fn wait_for_status(&self, parts: &[&str]) {
+        let status = || self.ctl("status").stdout;
+        let has_come = testing::wait::came(|| {
+            let text = status();
+            parts.iter().all(|part| text.contains(part))
+        });
+        assert!(has_come, "no {parts:?} in\n{}", status());
+    }
+
     /// Sends a POST request to the admin port.
     pub(crate) fn post(&self, path: &str) -> Response {
         http::post(self.admin, path, "").unwrap()

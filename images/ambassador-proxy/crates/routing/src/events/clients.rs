@@ -49,7 +49,7 @@ impl Core {
         let mut client = Client::new(id, pool, served.protocol, now);
         client
             .session
-            .set_authenticated(served.plan.conf.redis_auth.is_none());
+            .set_authenticated(!served.plan.conf.requires_password());
         client.flow.set_proxy_paused(self.holds_requests);
         let is_passthrough = served.plan.conf.passthrough;
         client.passthrough = is_passthrough.then(Box::default);

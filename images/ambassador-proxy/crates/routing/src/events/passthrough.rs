@@ -134,8 +134,8 @@ fn continue_after_reset(client: &mut Client, upstreams: &mut Upstreams, replies:
 
     client.flow.release();
     let conf = &upstreams.pool(client.pool).plan.conf;
-    if conf.redis_auth.is_some() || conf.server_password_file.is_some() {
-        client.session = Session::new(conf.redis_auth.is_none());
+    if conf.requires_password() || conf.has_password() {
+        client.session = Session::new(!conf.requires_password());
         client.scanner.reset();
         close_all(client, upstreams);
         client.passthrough = Some(Box::default());

@@ -19,6 +19,9 @@ use crate::passthrough;
 use crate::pool::PoolPlan;
 use crate::table::{PoolIndex, ServerIndex};
 
+/// A longer user name is truncated in the log and the status.
+const USER_BYTES_SHOWN: usize = 64;
+
 /// An error for the client, encoded in RESP.
 struct ErrorReply(&'static str);
 
@@ -153,7 +156,7 @@ fn reply(client: &mut Client, upstreams: &mut Upstreams, local: Local, args: Arg
             }
             unwatch(client, upstreams);
             close_subscriptions(client, upstreams);
-            let needs_password = upstreams.pool(client.pool).plan.conf.redis_auth.is_some();
+            let needs_password = upstreams.pool(client.pool).plan.conf.requires_password();
             client.session = Session::new(!needs_password);
             out.extend_from_slice(b"+RESET\r\n");
         }
@@ -205,26 +208,29 @@ fn authenticate(
     password: &[u8],
 ) -> Result<(), ErrorReply> {
     let conf = &upstreams.pool(client.pool).plan.conf;
-    let Some(expected) = &conf.redis_auth else {
+    if !conf.requires_password() {
         if conf.server_password_file.is_some() {
+            let server_user = conf.server_user.as_deref().unwrap_or("default").as_bytes();
+            if let Some(user) = user.filter(|&user| user != server_user && user != b"default") {
+                let request = format!(
+                    "the user {}",
+                    user[..user.len().min(USER_BYTES_SHOWN)].escape_ascii()
+                );
+                note_rejection(client, upstreams, &request, Remedy::AclUser);
+            }
             // The application may still have the password that it needed without the proxy.
             return Ok(());
         }
         return Err(ErrorReply(
             "-ERR Client sent AUTH, but no password is set\r\n",
         ));
-    };
+    }
     let known_user = match user {
         None => true,
         Some(user) => user == conf.redis_user.as_deref().unwrap_or("default").as_bytes(),
     };
-    // All bytes are compared, so that the duration does not reveal how many of them were right.
-    let expected = expected.expose().as_bytes();
-    let differences = expected
-        .iter()
-        .zip(password)
-        .fold(0, |sum, (a, b)| sum | (a ^ b));
-    let is_right = known_user && expected.len() == password.len() && differences == 0;
+    let mut accepted = conf.redis_auth.iter().chain(&conf.client_passwords);
+    let is_right = accepted.any(|expected| expected.matches(password)) && known_user;
     client.session.set_authenticated(is_right);
     if is_right {
         Ok(())
@@ -369,7 +375,7 @@ fn info(upstreams: &mut Upstreams, pool: PoolIndex) -> String {
     let conf = &pool.plan.conf;
     let live = pool.plan.health.live().iter().filter(|&&live| live).count();
     format!(
-        "# Server\r\nredis_version:{}\r\nredis_mode:standalone\r\n\
+        "# Server\r\nredis_version:{}\r\nredis_mode:standalone\r\narch_bits:64\r\n\
          proxy:ambassador-proxy\r\nproxy_version:{}\r\nproxy_pool:{}\r\n\r\n\
          # Clients\r\nconnected_clients:{}\r\n\r\n\
          # Replication\r\nrole:master\r\n\r\n\
