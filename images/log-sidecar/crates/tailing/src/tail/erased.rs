@@ -4,7 +4,6 @@
 
 use super::log::{Ended, State};
 use super::unidentified::UnidentifiedFile;
-use super::wiped::is_random;
 use super::{Now, Tail};
 use crate::disk::Disk;
 use crate::generation::{Cause, Generation};
@@ -20,7 +19,7 @@ impl<D: Disk> Tail<D> {
         let Some(head) = unidentified.unclaimed_head.take() else {
             return;
         };
-        if head.is_in(file).unwrap_or(true) || is_random(file) {
+        if head.is_in(file).unwrap_or(true) || unidentified.wiped_bytes.is_some() {
             return;
         }
 

@@ -17,7 +17,6 @@ use super::lookup::Key;
 use super::names::{file_name, numbered_original};
 use super::opening::read_opening;
 use super::unidentified::UnidentifiedFile;
-use super::wiped::{is_being_wiped, is_random};
 use super::{Now, Slot, Tail};
 use crate::disk::{Disk, File, Found, Inode, WINDOW_BYTES, Window};
 use crate::generation::{Generation, GenerationId, Phase, escaped};
@@ -117,7 +116,8 @@ impl<D: Disk> Tail<D> {
         }
         unidentified.stat = stat;
         unidentified.looked_at = now.monotonic;
-        if stat.links == 0 && stat.size > 0 && is_random(file.as_ref()) {
+        unidentified.confirm_wiped(&file);
+        if stat.links == 0 && stat.size > 0 && unidentified.wiped_bytes.is_some() {
             // A program like `shred` has overwritten the file and deleted it.
             return;
         }
@@ -207,7 +207,7 @@ impl<D: Disk> Tail<D> {
         now: Now,
     ) -> Identity {
         let stat = unidentified.stat;
-        if stat.unclear || stat.size == 0 || is_being_wiped(file, &stat, now) {
+        if stat.unclear || stat.size == 0 || unidentified.is_being_wiped(now) {
             return Identity::Unknown;
         }
         if let Some(identity) = self.identify_copy(unidentified, now) {

@@ -32,6 +32,8 @@ pub(super) struct UnidentifiedFile<F> {
     pub(super) unclaimed_head: Option<Window>,
     /// Whether the file is forgotten unless the next search finds it; see `wiped`.
     pub(super) awaits_match: bool,
+    /// The size of the random bytes that have replaced a known log; see `wiped`.
+    pub(super) wiped_bytes: Option<u64>,
     /// When the file was opened after it had been missing, if another file may have got its inode number meanwhile.
     pub(super) reappeared_at: Option<ScanCount>,
 }
@@ -51,6 +53,7 @@ impl<F> UnidentifiedFile<F> {
             is_proven_copy: false,
             unclaimed_head: None,
             awaits_match: false,
+            wiped_bytes: None,
             reappeared_at: None,
         }
     }

@@ -1,11 +1,12 @@
-//! Recognises files that a program like `shred` overwrites with random bytes before it deletes them.
+//! Recognises known logs that a program like `shred` overwrites with random bytes before it deletes them.
 //!
 //! Such bytes are neither saved nor counted as lost. Only an open file shows its content after the deletion, so a
-//! wiped log stays open as an unidentified file.
+//! wiped log stays open as an unidentified file. No other file is suspected, whatever its content.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::unidentified::UnidentifiedFile;
 use super::{Now, Tail};
 use crate::disk::{Disk, File, Found, Stat};
 
@@ -13,6 +14,8 @@ use crate::disk::{Disk, File, Found, Stat};
 const WIPED_TIMEOUT: Duration = Duration::from_secs(5);
 /// Random bytes may end with a few zeros, which the size of a file leaves out as padding.
 const RANDOM_ZEROS_MAX: u64 = 4;
+/// `shred` rounds the size of a file up to a multiple of this.
+const BLOCK_BYTES: u64 = 512;
 
 impl<D: Disk> Tail<D> {
     /// Keeps the file of a wiped log open until the next search shows whether a pattern matches its name.
@@ -21,6 +24,7 @@ impl<D: Disk> Tail<D> {
         self.add_overwritten(found, file, now);
         if let Some(unidentified) = self.unidentified_files.get_mut(&inode) {
             unidentified.awaits_match = true;
+            unidentified.wiped_bytes = Some(unidentified.stat.size);
         }
     }
 }
@@ -35,14 +39,27 @@ pub(super) fn is_wiped(file: &impl File, stat: &Stat, log_bytes: u64) -> bool {
     stat.size + zeros >= log_bytes && is_random(file)
 }
 
-/// Whether a program like `shred` is probably overwriting this file before it deletes it. Other files with
-/// random bytes are saved when they have not changed for a while.
-pub(super) fn is_being_wiped(file: &impl File, stat: &Stat, now: Now) -> bool {
-    stat.modified_at.convert() + WIPED_TIMEOUT > now.wall && is_random(file)
+impl<F: File> UnidentifiedFile<F> {
+    /// Ends the suspicion against a file that has grown or was rewritten, because it has a new log.
+    pub(super) fn confirm_wiped(&mut self, file: &F) {
+        let size = self.stat.size;
+        let is_rounded = size.next_multiple_of(BLOCK_BYTES) - size <= RANDOM_ZEROS_MAX;
+        // `shred -u` may have emptied the file since its size was read.
+        let is_empty = || file.read_at(&mut [0], 0).is_ok_and(|length| length == 0);
+        self.wiped_bytes = self.wiped_bytes.filter(|bytes| {
+            (is_rounded || size.abs_diff(*bytes) <= RANDOM_ZEROS_MAX)
+                && (is_random(file) || is_empty())
+        });
+    }
+
+    /// Whether the deletion may still follow. Random bytes that stay are saved.
+    pub(super) fn is_being_wiped(&self, now: Now) -> bool {
+        self.wiped_bytes.is_some() && self.stat.modified_at.convert() + WIPED_TIMEOUT > now.wall
+    }
 }
 
 /// Whether a file begins with random bytes rather than text in any encoding.
-pub(super) fn is_random(file: &impl File) -> bool {
+fn is_random(file: &impl File) -> bool {
     let mut head = [0; 512];
     let Ok(length) = file.read_at(&mut head, 0) else {
         return false;
@@ -52,5 +69,6 @@ pub(super) fn is_random(file: &impl File) -> bool {
     let zeros = head.iter().filter(|byte| **byte == 0).count();
     let controls = head.iter().filter(is_control).count() - zeros;
     // One byte of ten in random data is a control character; text in UTF-16 has zeros instead.
-    controls * 20 > length && std::str::from_utf8(head).is_err()
+    controls * 20 > length
+        && std::str::from_utf8(head).is_err_and(|error| error.error_len().is_some())
 }

@@ -122,3 +122,45 @@ fn a_truncated_log_with_binary_records_is_saved_while_it_grows() {
     }
     assert!(saved_bytes(&store) >= LINE.len() * LINES + 20 * RECORD.len());
 }
+
+#[test]
+fn a_growing_log_of_any_bytes_is_saved_before_it_is_deleted() {
+    let mut rng = testing::Rng::from_environment();
+    for round in 0..120 {
+        let (files, store, mut tail) = saved_log();
+        // `a.log` is truncated and refilled between two looks.
+        let path = Path::new("/logs").join(["a.log", "new.log"][round % 2]);
+        let mut text = Vec::new();
+        for second in 3..12 {
+            let length = 200 + rng.below(2000);
+            match round % 3 {
+                0 => text.extend((0..length).map(|_| rng.draw() as u8)),
+                1 => text.extend(
+                    "ошибка "
+                        .encode_utf16()
+                        .cycle()
+                        .take(length)
+                        .flat_map(u16::to_le_bytes),
+                ),
+                _ => text.extend(
+                    (" ".repeat(length % 7) + &"\x1b[1m订单\x1b[0m".repeat(length)).bytes(),
+                ),
+            }
+            text.push(b'\n');
+            files
+                .0
+                .lock()
+                .texts
+                .insert(path.clone(), (text.clone(), second * 1_000_000_000));
+            save(&mut tail, &store, at(second));
+        }
+        assert!(saved_bytes(&store) > LINE.len() * LINES, "round {round}");
+        files.0.lock().unlinked.push(path);
+        (12..40).for_each(|second| save(&mut tail, &store, at(second)));
+        assert_eq!(
+            saved_bytes(&store),
+            LINE.len() * LINES + text.len(),
+            "round {round}"
+        );
+    }
+}
