@@ -4,11 +4,12 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+use jiff::civil::Date;
 use memchr::memrchr;
 
 use crate::disk::has_compressed_extension;
 
-/// A number of at least this many digits in a name is taken for a date, and not for the number of a process.
+/// A number of at least this many digits in a name is a date or an id, and does not count rotations.
 const DATE_DIGITS: usize = 8;
 /// How many directories below its log an archive is expected at most, as in `archive/2026-01/`.
 const ARCHIVE_DEPTH_MAX: usize = 2;
@@ -23,17 +24,57 @@ pub fn unrotated_paths(path: &Path) -> Vec<PathBuf> {
 
     let mut paths = Vec::new();
     let shorter_stems: Vec<&[u8]> = numbered_original(stem).collect();
-    for shorter in shorter_stems.into_iter().rev() {
-        let digits = stem[shorter.len()..]
+    if decompressed.is_some()
+        && !shorter_stems
             .iter()
-            .filter(|it| it.is_ascii_digit());
-        if decompressed.is_some() || digits.count() >= DATE_DIGITS {
+            .any(|shorter| is_date(&stem[shorter.len()..]))
+    {
+        paths.push(path.with_extension(""));
+    }
+    for shorter in shorter_stems.into_iter().rev() {
+        let suffix = &stem[shorter.len()..];
+        let is_index = numbers(suffix).all(|number| number.len() < DATE_DIGITS);
+        if is_date(suffix) || decompressed.is_some() && is_index {
             let name = [shorter, extension].concat();
             let dirs = path.ancestors().skip(1).take(1 + ARCHIVE_DEPTH_MAX);
             paths.extend(dirs.map(|dir| dir.join(OsStr::from_bytes(&name))));
         }
     }
     paths
+}
+
+fn numbers(text: &[u8]) -> impl Iterator<Item = &str> {
+    text.split(|byte| !byte.is_ascii_digit())
+        .filter(|digits| !digits.is_empty())
+        .flat_map(str::from_utf8)
+}
+
+/// Whether the end of a name begins with a real date, as in `-2026-01-31.2`, `.20260131101500` and `-01-31-2026`.
+fn is_date(suffix: &[u8]) -> bool {
+    let numbers: Vec<&str> = numbers(suffix).collect();
+    let begins_with_date = |numbers: &[&str]| {
+        let digits = numbers.concat();
+        let has_width = numbers
+            .first()
+            .is_some_and(|first| matches!(first.len(), 2 | 4 | 6 | 8 | 10 | 12 | 14 | 17));
+        // A year of two digits proves little, so it needs separators.
+        let short_year = numbers
+            .first()
+            .filter(|first| first.len() == 2)
+            .map(|_| "%y%m%d%H");
+        has_width
+            && digits.get(..DATE_DIGITS).is_some_and(|digits| {
+                let mut formats = ["%Y%m%d", "%d%m%Y", "%m%d%Y"].into_iter().chain(short_year);
+                formats.any(|format| {
+                    Date::strptime(format, digits)
+                        .is_ok_and(|date| (2000..2100).contains(&date.year()))
+                })
+            })
+    };
+    match &numbers[..] {
+        [index, rest @ ..] if index.len() < 4 && begins_with_date(rest) => true,
+        all => begins_with_date(all),
+    }
 }
 
 /// The files that may have been compressed to `path`, the likeliest first. Empty unless `path` names an archive.
@@ -176,6 +217,28 @@ mod tests {
         ] {
             let names = numbered_original(name.as_bytes()).map(String::from_utf8_lossy);
             assert_eq!(names.collect::<Vec<_>>(), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn only_a_date_or_the_index_of_an_archive_leads_to_another_log() {
+        let existing = ["/web.log", "/web-2.log", "/web-2026-01-31.log"].map(PathBuf::from);
+        for (name, expected) in [
+            ("/web-2026-01-31.log.gz", "/web.log"),
+            ("/web.20260131101500.log", "/web.log"),
+            ("/web-01-31-2026-3.log", "/web.log"),
+            ("/web-1.log.gz", "/web.log"),
+            ("/web-2.log.gz", "/web-2.log"),
+            ("/web-73920458.log", ""),
+            ("/web-73920458.log.gz", ""),
+            ("/web-20261345.log", ""),
+            ("/web-73920458-2026-01-31.log", ""),
+            ("/web-10.244.117.23.log", ""),
+        ] {
+            let found = unrotated_paths(Path::new(name))
+                .into_iter()
+                .find(|it| existing.contains(it));
+            assert_eq!(found.unwrap_or_default(), Path::new(expected), "{name}");
         }
     }
 
