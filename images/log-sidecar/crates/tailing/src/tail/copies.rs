@@ -11,10 +11,10 @@ use timestamps::WallNs;
 
 use super::identity::PROOF_BYTES;
 use super::log::{Log, State};
-use super::names::{file_name, numbered_original};
+use super::names::{file_name, is_rotated_name, numbered_original};
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Tail};
-use crate::disk::{Disk, File, Stat, Writers};
+use crate::disk::{Disk, File, Found, Stat, Writers, has_compressed_extension};
 
 /// How long after the last write to a copy its original may be emptied or deleted.
 pub(super) const ROTATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,6 +50,15 @@ impl<D: Disk> Tail<D> {
 pub(super) fn is_archived<F>(file: &Stat, log: &Log<F>) -> bool {
     let archive = log.state.followed().filter(|it| it.stat.is_compressed);
     file.links == 0 && archive.is_some_and(|it| it.stat.size == file.size)
+}
+
+/// Whether `archive` has the name and the time that compressing `original` would give it.
+pub(super) fn may_be_archive_of(original: &Found, archive: &Found) -> bool {
+    let name = file_name(&archive.path);
+    archive.stat.modified_at >= original.stat.modified_at
+        && archive.path.parent() == original.path.parent()
+        && has_compressed_extension(name)
+        && is_rotated_name(file_name(&original.path), name)
 }
 
 /// Whether a file with bytes of this log is a copy, although the log stays as it is.

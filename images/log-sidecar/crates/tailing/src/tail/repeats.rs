@@ -63,7 +63,13 @@ impl Repeats {
         if stat.size <= WINDOW_BYTES {
             return false;
         }
-        if is_known_at(stat.size) || self.is_in_part(file, 0) {
+        let ends_with_trace = || {
+            let mut bytes = [0; WINDOW_BYTES as usize];
+            !stat.is_compressed
+                && file.read_at(&mut bytes, stat.size - WINDOW_BYTES).is_ok()
+                && is_stack_trace(&bytes)
+        };
+        if is_known_at(stat.size) && !ends_with_trace() || self.is_in_part(file, 0) {
             return true;
         }
         // Reaching the end of an archive may take minutes.
@@ -84,12 +90,24 @@ impl Repeats {
             .any(|end| {
                 self.tried_lines += 1;
                 self.has(Window::over(offset + end as u64, &bytes[..end]))
+                    && !is_stack_trace(&bytes[end - WINDOW_BYTES as usize..end])
             })
     }
 
     fn has(&self, window: Window) -> bool {
         self.saved.contains(window.hash) || self.seen.contains(window.hash)
     }
+}
+
+/// Whether most lines are indented. An application writes the same stack trace again and again, so it proves nothing.
+fn is_stack_trace(text: &[u8]) -> bool {
+    let first_bytes = memchr_iter(b'\n', text).filter_map(|end| text.get(end + 1));
+    first_bytes
+        .clone()
+        .filter(|byte| matches!(byte, b' ' | b'\t'))
+        .count()
+        * 2
+        > first_bytes.count()
 }
 
 // === impl Hashes ===

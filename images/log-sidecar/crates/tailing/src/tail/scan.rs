@@ -8,6 +8,7 @@ use std::time::Duration;
 use timestamps::{WallMs, WallNs};
 use tracing::debug;
 
+use super::copies::may_be_archive_of;
 use super::identity::Verdict;
 use super::incidents::Incident;
 use super::indexed::List;
@@ -50,6 +51,7 @@ impl<D: Disk> Tail<D> {
         // Oldest files first, and an original before its copy, which is younger.
         found.sort_by_cached_key(|found| (found.stat.modified_at, found.stat.inode.born_at));
         let inodes: BTreeSet<Inode> = found.iter().map(|found| found.stat.inode).collect();
+        self.forget_archived(&found, &inodes);
         // At the start all files are new, and a list that grows would take twice the memory.
         let mut new_files =
             Vec::with_capacity(found.len().saturating_sub(self.owners.file_count()));
@@ -122,6 +124,22 @@ impl<D: Disk> Tail<D> {
             self.outdate_lists();
         }
         self.scans.finish();
+    }
+
+    /// Forgets the files that rotation has compressed between a search and their opening. Their lines are not lost.
+    fn forget_archived(&mut self, found: &[Found], inodes: &BTreeSet<Inode>) {
+        let archived = self.unidentified_files.select(|inode, file| {
+            let was_never_opened =
+                file.file.is_none() && file.ticket.is_none() && file.stat.inode != *inode;
+            was_never_opened
+                && !inodes.contains(inode)
+                && found
+                    .iter()
+                    .any(|other| may_be_archive_of(&file.found, other))
+        });
+        for inode in archived {
+            self.unidentified_files.remove(&inode);
+        }
     }
 
     /// Forgets a closed unidentified file whose number may belong to another file by now.

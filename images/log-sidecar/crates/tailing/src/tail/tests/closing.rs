@@ -102,3 +102,19 @@ fn logs_that_grow_all_the_time_take_turns() {
         assert!(saved.iter().any(|it| it == line), "{line}");
     }
 }
+
+#[test]
+fn a_file_that_vanishes_before_it_is_opened_is_lost_unless_it_was_compressed() {
+    for (archive_ms, lost_bytes) in [(500, 0), (400, 5)] {
+        let files = Files::default();
+        let mut tail = tail(&files, None);
+        files.write("a.log", "line\n", 500);
+        let rotate = move |files: &Files| {
+            files.write("a.log.1.gz", "line\n", archive_ms);
+            files.0.lock().unlinked.push("/logs/a.log".into());
+        };
+        files.0.lock().interference = Some((1, Box::new(rotate)));
+        (1..4).for_each(|second| tail.scan(at(second)));
+        assert_eq!(tail.lost(Cause::Gone), lost_bytes);
+    }
+}
