@@ -1,13 +1,16 @@
 //! Reads the identity, size and timestamps of a file with `statx`.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
+use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::time::Duration;
 
 use rustix::fs::{AtFlags, CWD, Statx, StatxFlags, StatxTimestamp, statx};
 use tailing::disk::{Inode, Stat};
 use timestamps::WallNs;
+
+use super::mounts::is_fuse_overlay;
 
 /// The times of files advance in steps of this length.
 const TICK: Duration = Duration::from_millis(4);
@@ -19,7 +22,21 @@ pub(super) fn of_path(path: &Path) -> io::Result<Stat> {
 
 /// The metadata of an open file. For a compressed file, the size is the compressed one.
 pub(super) fn of_file(file: &File) -> io::Result<Stat> {
-    Ok(convert(&statx(file, "", AtFlags::EMPTY_PATH, FIELDS)?))
+    let raw = statx(file, "", AtFlags::EMPTY_PATH, FIELDS)?;
+    let mut stat = convert(&raw);
+    if stat.links == 1 && stat.inode.born_at == WallNs::ZERO && has_only_hidden_link(file, &raw) {
+        stat.links = 0;
+    }
+    Ok(stat)
+}
+
+/// fuse-overlayfs keeps a link to a deleted file while that is open. The kernel's mark is trusted nowhere else, because a
+/// file that another machine has renamed can have it too.
+fn has_only_hidden_link(file: &File, raw: &Statx) -> bool {
+    let path = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())).unwrap_or_default();
+    path.as_os_str().as_encoded_bytes().ends_with(b" (deleted)")
+        && !path.exists()
+        && is_fuse_overlay(raw.stx_dev_major, raw.stx_dev_minor)
 }
 
 pub(super) fn device(raw: &Statx) -> u64 {

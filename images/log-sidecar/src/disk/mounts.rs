@@ -17,6 +17,15 @@ pub(crate) fn is_anonymous_volume(dir: &Path) -> bool {
         .is_some_and(|dir| is_on_anonymous_volume(&dir, &mounts))
 }
 
+/// Whether the device with these numbers is a mount of fuse-overlayfs.
+pub(super) fn is_fuse_overlay(major: u32, minor: u32) -> bool {
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let device = format!("{major}:{minor}");
+    mounts.lines().any(|line| {
+        line.split(' ').nth(2) == Some(&device) && line.contains(" - fuse.fuse-overlayfs ")
+    })
+}
+
 /// The files and directories on which something is mounted.
 pub(super) fn mount_points() -> Vec<PathBuf> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
