@@ -111,7 +111,10 @@ fn add_files(snapshot: &Snapshot, patterns: &str, facts: &mut Facts) {
     let is_unmatched = snapshot
         .unmatched_since
         .is_some_and(|since| since.elapsed() > ROTATION_MAX);
-    if (files + ignored == 0 || is_unmatched) && snapshot.has_searched && snapshot.unread.is_empty()
+    if ignored == 0
+        && (files == 0 || is_unmatched)
+        && snapshot.has_searched
+        && snapshot.unread.is_empty()
     {
         let cause = format!("no log file matches {patterns}");
         let remedy =

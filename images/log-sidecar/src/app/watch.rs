@@ -21,6 +21,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Longest time between two searches for files. Some file systems report no new files.
 const SCAN_INTERVAL: Duration = Duration::from_secs(10);
+/// The same while `ignore-older` skips files. Only a search notices their new lines, which a truncation may erase.
+const SKIPPED_SCAN_INTERVAL: Duration = Duration::from_secs(3);
 /// The pause after a search is this multiple of the search's duration, so that searching takes at most a tenth
 /// of a CPU.
 const PAUSE_AFTER_SEARCH: u32 = 10;
@@ -41,8 +43,13 @@ impl Tailer {
         while !self.is_exiting() {
             heartbeat.beat();
             self.lock().disk().read_events();
+            let scan_interval = if self.snapshot.lock().lag.ignored_files > 0 {
+                SKIPPED_SCAN_INTERVAL
+            } else {
+                SCAN_INTERVAL
+            };
             let is_search_due = postponed_until.is_none()
-                && last_search.is_none_or(|searched_at| searched_at.elapsed() >= SCAN_INTERVAL);
+                && last_search.is_none_or(|searched_at| searched_at.elapsed() >= scan_interval);
             if !has_event && !is_search_due && self.now().monotonic < next_look {
                 has_event = self.wait_for_events(events.as_ref(), Duration::ZERO, POLL_INTERVAL);
                 continue;
