@@ -138,6 +138,14 @@ impl Problem {
             .is_some_and(|it| codes.contains(&it.code.as_str()))
     }
 
+    /// Whether Azure has refused a write because the blob exists and the credentials may only create blobs.
+    #[must_use]
+    pub fn is_refused_overwrite(error: &object_store::Error) -> bool {
+        causes(error)
+            .find_map(|cause| cause.downcast_ref::<Refusal>())
+            .is_some_and(|it| it.code == "UnauthorizedBlobOverwrite")
+    }
+
     fn described(kind: ProblemKind, error: &(impl fmt::Display + ?Sized)) -> Self {
         // Some errors contain URLs, and some stores repeat the request in their response.
         let reason = settings::secret::redact_text(&error.to_string());

@@ -1,7 +1,8 @@
 //! Checks the file system of the temporary directory for properties that FUSE, NFS and others may lack.
 
-use std::fs::File;
+use std::fs::{File, FileTimes};
 use std::os::unix::fs::{FileExt, MetadataExt};
+use std::time::SystemTime;
 
 use rustix::fs::{SeekFrom, seek};
 
@@ -34,6 +35,19 @@ pub fn require(property: Property) {
     if let Some(reason) = reason_to_skip(property) {
         skip::now(reason);
     }
+}
+
+/// Makes a file look as if it was last written to at `time`. bindfs ignores a call that leaves out the access time.
+///
+/// # Panics
+/// The times cannot be set.
+pub fn set_written_at(file: &File, time: SystemTime) {
+    file.set_times(
+        FileTimes::new()
+            .set_accessed(SystemTime::now())
+            .set_modified(time),
+    )
+    .unwrap();
 }
 
 fn reason_to_skip(property: Property) -> Option<String> {

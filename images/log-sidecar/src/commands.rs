@@ -3,7 +3,9 @@
 
 mod cat;
 mod keys;
+mod listing;
 mod ls;
+mod margins;
 mod read;
 mod request;
 mod restore;
@@ -13,7 +15,6 @@ mod streams;
 mod verify;
 mod window;
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::path::Path;
@@ -25,7 +26,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use management::Progress;
 use object_storage::Counters;
 use serde_json::json;
-use tailing::archive::{self, GenerationKey, Objects, REQUESTS, Saved};
+use tailing::archive::{REQUESTS, Saved};
 use tailing::journal::JournalState;
 use tailing::store::Failure;
 use tokio::runtime::Runtime;
@@ -49,8 +50,8 @@ const SILENCE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 struct StoreCommand<'a> {
     config: &'a Config,
     store: Remote,
-    /// The stream that `--stream` names.
-    stream: Option<&'a str>,
+    /// The streams that `--stream` names. Empty for all streams.
+    streams: &'a [String],
     /// Whether results are printed as JSON.
     json: bool,
 }
@@ -66,7 +67,7 @@ pub(crate) fn run(subcommand: &ArchiveSubcommand, config: &Config) -> Result<Exi
             exit_code(runtime.block_on(status::status(args, config)))
         }
         ArchiveSubcommand::Probe(format) => {
-            with_store(&runtime, config, format, None, async |command| {
+            with_store(&runtime, config, format, &[], async |command| {
                 command.probe().await
             })
         }
@@ -116,7 +117,7 @@ fn with_existing_store(
         let reason = format!("the directory {dir} does not exist, so nothing is saved there");
         return Ok(report_store_error(Failure::unavailable(reason).into()));
     }
-    with_store(runtime, config, &args.format, args.stream.as_deref(), work)
+    with_store(runtime, config, &args.format, &args.stream, work)
 }
 
 /// Opens the store, runs a command on it, and returns the exit code.
@@ -124,14 +125,15 @@ fn with_store(
     runtime: &Runtime,
     config: &Config,
     format: &FormatArgs,
-    stream: Option<&str>,
+    streams: &[String],
     work: impl AsyncFnOnce(&StoreCommand<'_>) -> Result<bool>,
 ) -> Result<ExitCode> {
-    let store = Remote::new(&config.store, runtime.handle().clone())?;
+    let store =
+        Remote::new(&config.store, runtime.handle().clone())?.with_write_only(config.is_write_only);
     let command = StoreCommand {
         config,
         store,
-        stream,
+        streams,
         json: format.json,
     };
     let counters = command.store.counters();
@@ -172,17 +174,7 @@ impl StoreCommand<'_> {
     /// Returns the saved logs of the stream that `--stream` names, or of all streams, and the prefixes whose
     /// logs cannot be read.
     async fn saved(&self) -> Result<(Vec<Saved>, Vec<String>)> {
-        Ok(archive::open_all(&self.store, self.listed().await?).await?)
-    }
-
-    /// Lists the generations of the stream that `--stream` names, or of all streams.
-    async fn listed(&self) -> Result<BTreeMap<GenerationKey, Objects>> {
-        let root = self.config.store.root();
-        let listed = archive::list(&self.store, root, self.stream).await?;
-        if listed.is_empty() {
-            self.require_stream().await?;
-        }
-        Ok(listed)
+        self.open(self.listed(None).await?, None).await
     }
 
     async fn probe(&self) -> Result<bool> {
@@ -193,6 +185,7 @@ impl StoreCommand<'_> {
         } else {
             writeln!(out, "fencing={}", fencing.as_str())?;
         }
+        self.store.ensure_usable(fencing).await?;
         Ok(false)
     }
 
@@ -253,10 +246,11 @@ impl StoreCommand<'_> {
     }
 }
 
-/// Reads the journal, limited to a stream if one is given.
-fn read_journal(config: &Config, stream: Option<&str>) -> io::Result<JournalState> {
+/// Reads the journal, limited to these streams unless there are none.
+fn read_journal(config: &Config, streams: &[String]) -> io::Result<JournalState> {
     let mut recorded = StateDir::read(&config.state)?;
-    let is_selected = |name: &str| stream.is_none_or(|stream| stream == name);
+    let is_selected =
+        |name: &str| streams.is_empty() || streams.iter().any(|stream| stream == name);
     recorded
         .generations
         .retain(|_, generation| is_selected(&generation.stream));

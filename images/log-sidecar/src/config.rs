@@ -19,6 +19,7 @@ use tailing::tail::Policy;
 
 use crate::IMAGE;
 use crate::pattern::{Captures, Pattern};
+use crate::times::Descriptions;
 pub(crate) use args::{Args, OwnSubcommand, command};
 pub(crate) use file::read_settings;
 pub(crate) use object_storage::StoreConfig;
@@ -28,6 +29,8 @@ pub(crate) use object_storage::StoreConfig;
 pub(crate) struct Config {
     /// Patterns of the files that are saved.
     pub(crate) logs: Vec<Logs>,
+    /// How the timestamps of these files are read.
+    pub(crate) descriptions: Descriptions,
     /// Directory of the journal.
     pub(crate) state: PathBuf,
     /// The store to which objects are uploaded.

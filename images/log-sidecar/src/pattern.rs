@@ -162,6 +162,23 @@ impl Pattern {
         captures_in(&self.parts, &names)
     }
 
+    pub(crate) fn matches_file_name(&self, name: &[u8]) -> bool {
+        self.file_names()
+            .is_none_or(|pattern| pattern.is_match(name))
+    }
+
+    /// Whether two patterns differ only in their directories.
+    pub(crate) fn has_file_names_of(&self, other: &Self) -> bool {
+        self.file_names().map(Regex::as_str) == other.file_names().map(Regex::as_str)
+    }
+
+    fn file_names(&self) -> Option<&Regex> {
+        match self.parts.last()? {
+            Part::Name(pattern, _) => Some(pattern),
+            Part::Deep => None,
+        }
+    }
+
     /// Whether the last part of the pattern has a name in braces.
     pub(crate) fn has_placeholder_in_file_name(&self) -> bool {
         matches!(self.parts.last(), Some(Part::Name(pattern, _)) if pattern.captures_len() > 1)

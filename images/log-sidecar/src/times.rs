@@ -1,9 +1,12 @@
 //! Determines when each line of a log was written, from the timestamps in the lines.
 
+mod description;
 mod json;
+mod line_format;
 mod moment;
 mod partitions;
 mod position;
+pub(crate) mod records;
 mod spans;
 mod stamp;
 
@@ -12,16 +15,18 @@ use std::ops::RangeInclusive;
 
 use anyhow::anyhow;
 use clap::ValueEnum;
-use jiff::Timestamp;
 use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
 
 use crate::container;
+pub(crate) use description::{Description, Descriptions};
 use json::JsonTime;
+pub(crate) use line_format::LineFormat;
 pub(crate) use moment::TimeArg;
-pub(crate) use partitions::PartitionTimes;
 use position::Position;
-pub(crate) use spans::{span_reader, whole_seconds};
+use records::is_of_trace;
+pub(crate) use spans::whole_seconds;
 use stamp::{Context, Format, Stamp, from_epoch, latest, stamps};
 
 /// Number of bytes at the start of a line that are searched for a timestamp of any format.
@@ -29,6 +34,8 @@ const TIMESTAMP_AT_MAX: usize = 1024;
 
 /// How many lines are sampled to decide whether most lines have a timestamp.
 const SAMPLE_LINES: usize = 100;
+/// The sample ends after this many lines, with those of stack traces.
+const SAMPLE_LINES_MAX: usize = 10_000;
 
 /// First line of an entry as `journalctl -o export` writes it. Its member `t` has the time.
 const JOURNAL_ENTRY: &[u8] = b"__CURSOR=";
@@ -71,13 +78,39 @@ pub(crate) struct LineTimes {
     written: Timestamp,
     /// Time of the last line that had one. Lines without a time belong to that line, as in a stack trace.
     last: Option<Timestamp>,
-    /// Whether most lines have a timestamp. If they do not, a date at an unusual position is treated as part of
-    /// the message.
-    has_times_within_lines: bool,
+    /// Where the timestamp of that line was.
+    last_position: Position,
+    /// The lines in which a date at an unusual position counts. Elsewhere it is a part of the message.
+    inner_dates: InnerDates,
+    /// Replaces the detection of timestamps.
+    line_format: Option<LineFormat>,
     /// Whether the file has entries of the systemd journal, of several lines each.
     has_journal_entries: bool,
     /// Whether a timestamp had no time zone.
     lacks_zone: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum InnerDates {
+    Nowhere,
+    OutsideTraces,
+    /// The layout itself is indented.
+    Anywhere,
+}
+
+impl InnerDates {
+    /// Decides by the majority of a sample, of which `other_lines` do not look like a stack trace.
+    fn of(sample: &[Vec<u8>], other_lines: usize) -> Self {
+        let dated = sample.iter().filter(|line| own_stamp(line).is_some());
+        let (indented, others): (Vec<_>, Vec<_>) = dated.partition(|line| is_of_trace(line));
+        if indented.len() * 2 > sample.len() {
+            Self::Anywhere
+        } else if others.len() * 2 >= other_lines {
+            Self::OutsideTraces
+        } else {
+            Self::Nowhere
+        }
+    }
 }
 
 // === impl LineTimes ===
@@ -89,9 +122,24 @@ impl LineTimes {
             zone,
             written: Timestamp::MAX,
             last: None,
-            has_times_within_lines: true,
+            last_position: Position::Usual,
+            inner_dates: InnerDates::Anywhere,
+            line_format: None,
             has_journal_entries: false,
             lacks_zone: false,
+        }
+    }
+
+    /// Reads a log as its `description` says. `zone` applies if that has none.
+    pub(crate) fn described(
+        format: TimeFormat,
+        zone: &TimeZone,
+        description: &Description,
+    ) -> Self {
+        let zone = description.zone.as_ref().unwrap_or(zone);
+        Self {
+            line_format: description.format.clone(),
+            ..Self::new(format, zone.clone())
         }
     }
 
@@ -116,12 +164,18 @@ impl LineTimes {
         let mut content = BufReader::new(content);
         let mut first_lines = Vec::new();
         let mut line = Vec::new();
-        while first_lines.len() < SAMPLE_LINES && content.read_until(b'\n', &mut line)? > 0 {
+        // The lines of stack traces have no vote, however many there are.
+        let mut other_lines = 0;
+        while other_lines < SAMPLE_LINES
+            && first_lines.len() < SAMPLE_LINES_MAX
+            && content.read_until(b'\n', &mut line)? > 0
+        {
+            other_lines += usize::from(!is_of_trace(&line));
             first_lines.push(std::mem::take(&mut line));
         }
-
-        let lines_with_time = first_lines.iter().filter(|line| own_stamp(line).is_some());
-        self.has_times_within_lines = lines_with_time.count() * 2 >= first_lines.len();
+        self.inner_dates = InnerDates::of(&first_lines, other_lines);
+        let continues_record =
+            self.last.is_some() && (other_lines == 0 || self.line_format.is_some());
 
         let mut lookahead = self.clone();
         let mut first_time = first_lines.iter().find_map(|line| lookahead.own_time(line));
@@ -131,7 +185,7 @@ impl LineTimes {
         }
         // Lines at the beginning of a file, such as a banner, belong to the first line with a time.
         self.last = self.last.or(first_time);
-        Ok(first_time.is_some())
+        Ok(first_time.is_some() || continues_record)
     }
 
     /// The earliest and the latest time in content that was `written` at this time at the latest. `None` if no line
@@ -188,7 +242,10 @@ impl LineTimes {
         match self.format {
             TimeFormat::Rfc3339 => self.time_of_format(line, Format::Rfc3339),
             TimeFormat::Common => self.time_of_format(line, Format::Common),
-            TimeFormat::Auto | TimeFormat::Upload => self.time_of_any_format(line),
+            TimeFormat::Auto | TimeFormat::Upload => match &self.line_format {
+                Some(format) => self.resolve(&format.stamp(line)?),
+                None => self.time_of_any_format(line),
+            },
         }
     }
 
@@ -225,14 +282,30 @@ impl LineTimes {
 
         let (stamp, position) = own_stamp(line)?;
         let time = self.resolve(&stamp)?;
-        if position == Position::Usual {
-            return Some(time);
+        let is_own = position == Position::Usual || self.is_plausible(time, line);
+        if is_own {
+            self.last_position = position;
         }
+        is_own.then_some(time)
+    }
 
-        // Other times within a line may be a part of the message, such as an old date in a stack trace.
-        let is_plausible =
-            self.last.is_none_or(|last| time >= last) && time <= latest(self.written);
-        (self.has_times_within_lines && is_plausible).then_some(time)
+    /// Whether a date at an unusual position is the timestamp of its line.
+    fn is_plausible(&self, time: Timestamp, line: &[u8]) -> bool {
+        let is_expected = match self.inner_dates {
+            InnerDates::Nowhere => false,
+            InnerDates::OutsideTraces => !is_of_trace(line),
+            InnerDates::Anywhere => true,
+        };
+        // Only the lines of one layout can be out of order among each other.
+        let disorder_max = match self.last_position {
+            Position::Usual => SignedDuration::ZERO,
+            Position::Possible => SignedDuration::from_hours(24),
+        };
+        is_expected
+            && time <= latest(self.written)
+            && self
+                .last
+                .is_none_or(|last| last.duration_since(time) <= disorder_max)
     }
 
     fn resolve(&mut self, stamp: &Stamp) -> Option<Timestamp> {
@@ -243,13 +316,6 @@ impl LineTimes {
             previous: self.last,
         })
     }
-}
-
-/// Whether a line of text has a timestamp of its own. In an indented line, only a leading timestamp counts.
-pub(crate) fn has_timestamp(line: &[u8]) -> bool {
-    let text = line.trim_ascii_start();
-    let is_indented = text.len() < line.len();
-    own_stamp(text).is_some_and(|(_, position)| position == Position::Usual || !is_indented)
 }
 
 /// The first timestamp of a line that is not part of its message, or else the time of its event.

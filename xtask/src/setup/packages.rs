@@ -100,6 +100,8 @@ pub(super) const TESTS: &[Package] = &[
         "liblogback-java",
         File("/usr/share/java/logback-classic.jar"),
     ),
+    program("bindfs"),
+    program("fuse-overlayfs"),
     program("logrotate"),
     package("runit", Program("svlogd")),
     package("xz-utils", Program("xz")),

@@ -1,6 +1,5 @@
 //! Recovers from the store what earlier processes have saved. The files are already watched meanwhile.
 
-use jiff::tz::TimeZone;
 use tailing::disk::Found;
 use tailing::period::Timestamps;
 use tailing::recovery::{self, Encoding, KnownFiles, Recovered};
@@ -11,7 +10,9 @@ use super::tailer::Tailer;
 use crate::config::DateFrom;
 use crate::disk::local::Local;
 use crate::disk::mounts::is_ephemeral;
-use crate::times::PartitionTimes;
+
+/// How often the store is searched if rotation keeps moving logs to other files meanwhile.
+const ATTEMPTS: u32 = 3;
 
 impl Tailer {
     /// Recovers the logs that the journal does not know, tests the store, and then allows uploads. An earlier upload
@@ -49,14 +50,11 @@ impl Tailer {
             return Ok(());
         }
 
-        let partition_times = PartitionTimes {
-            zone: TimeZone::system(),
-        };
         let has_line_dates = self.config.date_from == DateFrom::Lines;
         let encoding = Encoding {
             redaction: &self.config.redaction,
             raw: self.config.policy.raw,
-            timestamps: has_line_dates.then_some(&partition_times as &dyn Timestamps),
+            timestamps: has_line_dates.then_some(&self.config.descriptions as &dyn Timestamps),
         };
         let lasting_dirs: Vec<_> = self
             .config
@@ -70,10 +68,18 @@ impl Tailer {
             let outlives_pod = lasting_dirs.iter().any(|dir| found.path.starts_with(dir));
             outlives_pod.then_some(self.config.store.prefix.as_str())
         };
-        let request = recovery::recover(&self.store, &disk, encoding, known, &pod_prefix);
-        self.store
-            .wait(request)?
-            .apply(&mut self.lock(), self.now());
+        for attempt in 1..=ATTEMPTS {
+            let held = self.lock().held_files(self.now());
+            let request =
+                recovery::recover(&self.store, &disk, &held, encoding, known, &pod_prefix);
+            let recovered = self.store.wait(request)?;
+            let mut tail = self.lock();
+            if attempt == ATTEMPTS || !tail.has_moved_from(held, self.now()) {
+                recovered.apply(&mut tail, self.now());
+                break;
+            }
+            tail.scan(self.now());
+        }
         Ok(())
     }
 

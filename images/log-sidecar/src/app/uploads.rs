@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Instant;
 
-use jiff::tz::TimeZone;
 use tailing::object::Encoder;
 use tailing::period::Timestamps;
 use tailing::save::{Outcome, Saver};
@@ -16,7 +15,6 @@ use tracing::{info, warn};
 use super::tailer::Tailer;
 use crate::config::DateFrom;
 use crate::cpu_priority;
-use crate::times::{PartitionTimes, span_reader};
 
 impl Tailer {
     /// Starts new upload threads with another priority, if the backlog has become too long or is short again.
@@ -68,17 +66,14 @@ impl Tailer {
             self.rate_limiter.wait(bytes, has_priority);
         };
         let wait = |attempt, failure: &Failure| self.wait_for_store(attempt, failure);
-        let partition_times = PartitionTimes {
-            zone: TimeZone::system(),
-        };
         let has_line_dates = self.config.date_from == DateFrom::Lines;
         let mut saver = Saver {
             store: &self.store,
             journal: &self.journal,
             compression: self.config.compression,
             layout: self.config.layout,
-            timestamps: has_line_dates.then_some(&partition_times as &dyn Timestamps),
-            span_reader: Some(span_reader),
+            timestamps: has_line_dates.then_some(&self.config.descriptions as &dyn Timestamps),
+            span_reader: Some(&self.config.descriptions),
             encoder: Encoder::new(&self.config.redaction, self.config.policy.raw, &pace),
             wait: &wait,
         };

@@ -9,12 +9,12 @@ mod sort;
 use std::io;
 
 use anyhow::Result;
-use futures_util::StreamExt;
 use jiff::tz::TimeZone;
 
 use super::keys::KeyPattern;
 use super::read::{Part, take_objects};
 use super::request::Request;
+use super::window::PlannedFile;
 use super::{StoreCommand, print_note};
 use crate::config::args::CatArgs;
 use crate::times::TimeFormat;
@@ -34,20 +34,20 @@ pub(super) struct Notes {
 
 impl StoreCommand<'_> {
     pub(super) async fn cat(&self, args: &CatArgs) -> Result<bool> {
-        let request = Request::for_cat(args)?;
+        let request = Request::for_cat(args, &self.config.descriptions)?;
         let selection = self.selection(&args.owner, Some(&request)).await?;
         let plan = self
             .plan(&request, &selection.saved, &selection.unreadable_prefixes)
             .await?;
         let mut is_incomplete = plan.is_incomplete;
 
-        let keys = KeyPattern::new(&self.config.store.prefix)?;
+        let keys = KeyPattern::new(&self.config.store.prefix);
         let out = io::BufWriter::with_capacity(128 * 1024, io::stdout().lock());
         let mut printer = Printer::new(out, &request);
         let mut notes = Notes::default();
         let mut downloads = self.download(plan.objects());
         for file in &plan.files {
-            printer.begin_file(file.origin)?;
+            printer.begin_file(file)?;
             let print = |part: &Part<'_>| {
                 let mut owner = selection.owners[part.prefix()].clone();
                 if request.has_source {
@@ -55,8 +55,7 @@ impl StoreCommand<'_> {
                 }
                 printer.print_part(part, &owner)
             };
-            is_incomplete |=
-                take_objects(downloads.by_ref().take(file.objects.len()), print).await?;
+            is_incomplete |= take_objects(&mut downloads, &file.objects, &request, print).await?;
             printer.end_file()?;
             printer.add_notes(&file.name.display().to_string(), &mut notes);
         }
@@ -69,12 +68,20 @@ impl StoreCommand<'_> {
 // === impl Notes ===
 
 impl Notes {
+    /// Notes a file of which no object is downloaded.
+    pub(super) fn add_skipped(&mut self, log: &PlannedFile<'_>) {
+        if log.has_unjudged_lines {
+            self.without_times.push(log.name.display().to_string());
+        }
+    }
+
     pub(super) fn print(&self, request: &Request<'_>) {
         if !self.without_times.is_empty() {
             let files = listed(&self.without_times);
             print_note(&match request.times {
                 Some(TimeFormat::Auto) => format!(
-                    "{files}: lines without a timestamp of a known format were chosen by the time of their upload"
+                    "{files}: lines without a timestamp of a known format were chosen by the time of their upload; \
+                     `time-format` can describe their timestamps"
                 ),
                 _ => format!(
                     "{files}: no line has a timestamp of the format that --times names; `--times auto` recognises \

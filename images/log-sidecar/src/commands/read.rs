@@ -11,7 +11,10 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
+use timestamps::WallMs;
 
+use super::margins::{CLOCK_SKEW_MAX, ZONE_DIFFERENCE_MAX, shifted};
+use super::request::Request;
 use super::{StoreCommand, print_note};
 use tailing::archive::{Object, REQUESTS, Saved};
 use tailing::generation::{Compression, Origin, escaped, unescaped};
@@ -71,10 +74,19 @@ impl StoreCommand<'_> {
 /// whether there were any.
 pub(super) async fn take_objects<'s>(
     mut downloads: impl Stream<Item = Result<(&'s Object, Option<Bytes>), Failure>> + Unpin,
+    objects: &[&Object],
+    request: &Request<'_>,
     mut take: impl FnMut(&Part<'_>) -> Result<()>,
 ) -> Result<bool> {
     let mut is_incomplete = false;
-    while let Some((object, compressed)) = downloads.try_next().await? {
+    for &object in objects {
+        let compressed = match downloads.try_next().await {
+            Ok(download) => download.and_then(|(_, compressed)| compressed),
+            Err(failure) => {
+                skip_if_distant(request, &[object], failure)?;
+                continue;
+            }
+        };
         let key = &object.listed.key;
         let compressed = compressed.unwrap_or_default();
         let Some(part) = Part::new(object, &compressed) else {
@@ -97,6 +109,24 @@ pub(super) async fn take_objects<'s>(
         }
     }
     Ok(is_incomplete)
+}
+
+/// Turns the failure to read objects in cold storage into a note, if all were uploaded before or long after the window.
+pub(super) fn skip_if_distant(
+    request: &Request<'_>,
+    objects: &[&Object],
+    failure: Failure,
+) -> Result<(), Failure> {
+    let is_before = |object: &&Object| stored(object) < shifted(request.since, -CLOCK_SKEW_MAX);
+    let is_after = |object: &&Object| stored(object) > shifted(request.until, ZONE_DIFFERENCE_MAX);
+    let is_distant = objects.iter().all(is_before) || objects.iter().all(is_after);
+    if objects.is_empty() || !is_distant || !matches!(failure, Failure::Unreadable { .. }) {
+        return Err(failure);
+    }
+    print_note(&format!(
+        "not searched, because it is unreadable and was uploaded far from the time range: {failure}"
+    ));
+    Ok(())
 }
 
 /// The objects of a file's generations, in order.
@@ -183,7 +213,16 @@ pub(super) fn report_missing(all: &[&Saved], unreadable_prefixes: &[String]) -> 
 
 /// When an object was uploaded, by the clock of the store.
 pub(super) fn stored(object: &Object) -> Timestamp {
-    let milliseconds = i64::try_from(object.listed.stored_at.ticks()).unwrap_or(i64::MAX);
+    timestamp(object.listed.stored_at)
+}
+
+/// When an object was first uploaded. In a copy of the archive, only its label knows that.
+pub(super) fn uploaded(object: &Object, label: &Label) -> Timestamp {
+    stored(object).min(timestamp(label.saved_at))
+}
+
+pub(super) fn timestamp(time: WallMs) -> Timestamp {
+    let milliseconds = i64::try_from(time.ticks()).unwrap_or(i64::MAX);
     Timestamp::from_millisecond(milliseconds).unwrap_or(Timestamp::MAX)
 }
 
@@ -210,6 +249,10 @@ impl<'p> Part<'p> {
             compressed,
             damage: RefCell::default(),
         })
+    }
+
+    pub(super) fn uploaded(&self) -> Timestamp {
+        uploaded(self.object, &self.label)
     }
 
     /// Offset in the log file after the last byte of the object.

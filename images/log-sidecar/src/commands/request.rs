@@ -5,11 +5,11 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use management::ConfigError;
 use management::settings::Location;
-use regex::bytes::Regex;
+use regex::bytes::{Regex, RegexBuilder};
 
 use crate::config::args::{CatArgs, TimeArgs};
 use crate::container::Output;
-use crate::times::TimeFormat;
+use crate::times::{Descriptions, TimeFormat};
 
 /// Which lines are printed, and how.
 #[expect(
@@ -25,7 +25,10 @@ pub(super) struct Request<'a> {
     pub(super) zone: TimeZone,
     /// Whether the zone of timestamps is only a guess, and a different zone would select different lines.
     pub(super) is_zone_guessed: bool,
-    pub(super) pattern: Option<&'a Regex>,
+    /// Whether `--zone` has named `zone`.
+    pub(super) is_zone_named: bool,
+    pub(super) descriptions: &'a Descriptions,
+    pub(super) pattern: Option<Regex>,
     /// Whether to print only the container's own text, without the fields that the runtime adds.
     pub(super) is_message: bool,
     /// Output of the container whose lines are printed; `None` for both.
@@ -49,7 +52,7 @@ pub(super) struct Request<'a> {
 
 impl<'a> Request<'a> {
     /// Reads the flags that select lines by time, which `cat`, `restore` and `export` share.
-    pub(super) fn by_time(args: &TimeArgs) -> Result<Self> {
+    pub(super) fn by_time(args: &TimeArgs, descriptions: &'a Descriptions) -> Result<Self> {
         let format = args.times;
         let named_zone = args.zone.as_ref();
         let zone = match named_zone {
@@ -69,6 +72,8 @@ impl<'a> Request<'a> {
             times: (since.is_some() || until.is_some()).then_some(format),
             zone,
             is_zone_guessed,
+            is_zone_named: named_zone.is_some(),
+            descriptions,
             pattern: None,
             is_message: false,
             output: None,
@@ -91,8 +96,14 @@ impl<'a> Request<'a> {
     }
 
     /// Reads all flags of `cat`.
-    pub(super) fn for_cat(args: &'a CatArgs) -> Result<Self> {
-        let request = Self::by_time(&args.time)?;
+    pub(super) fn for_cat(args: &CatArgs, descriptions: &'a Descriptions) -> Result<Self> {
+        let request = Self::by_time(&args.time, descriptions)?;
+        let compile = |pattern: &Regex| {
+            RegexBuilder::new(pattern.as_str())
+                .multi_line(true)
+                .case_insensitive(args.ignore_case)
+                .build()
+        };
         Ok(Self {
             times: if args.sort {
                 Some(args.time.times)
@@ -100,7 +111,7 @@ impl<'a> Request<'a> {
                 request.times
             },
             is_zone_guessed: request.is_zone_guessed || args.sort && args.time.zone.is_none(),
-            pattern: args.grep.as_ref(),
+            pattern: args.grep.as_ref().map(compile).transpose()?,
             is_message: args.message || args.only.is_some(),
             output: args.only,
             is_json: args.common.format.json,

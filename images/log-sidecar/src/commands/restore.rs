@@ -8,7 +8,6 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, ensure};
 use flate2::write::GzEncoder;
-use futures_util::StreamExt;
 use management::Progress;
 use timestamps::WallNs;
 
@@ -29,12 +28,17 @@ enum ExportFormat {
 impl StoreCommand<'_> {
     /// Writes each file with the lines that `cat` prints of it.
     pub(super) async fn restore(&self, args: &RestoreArgs) -> Result<bool> {
-        let request = Request::by_time(&args.time)?;
-        let (saved, unreadable_prefixes) = self.open(self.listed().await?, Some(&request)).await?;
+        let request = Request::by_time(&args.time, &self.config.descriptions)?;
+        let (saved, unreadable_prefixes) = self
+            .open(self.listed(Some(&request)).await?, Some(&request))
+            .await?;
         let dir = &args.dir;
         create_output_dir(dir)?;
         let mut plan = self.plan(&request, &saved, &unreadable_prefixes).await?;
-        plan.files.retain(|log| !log.objects.is_empty());
+        let mut notes = Notes::default();
+        for log in plan.files.extract_if(.., |log| log.objects.is_empty()) {
+            notes.add_skipped(&log);
+        }
         for log in &plan.files {
             let path = dir.join(&log.name);
             ensure!(
@@ -45,7 +49,6 @@ impl StoreCommand<'_> {
         }
 
         let mut is_incomplete = plan.is_incomplete;
-        let mut notes = Notes::default();
         let mut count = 0;
         let mut progress = Progress::new("files restored", plan.files.len());
         let mut downloads = self.download(plan.objects());
@@ -54,8 +57,9 @@ impl StoreCommand<'_> {
             fs::create_dir_all(path.parent().unwrap_or(dir))?;
             let file = begin(&path)?;
             let mut printer = Printer::new(BufWriter::new(&file), &request);
+            printer.begin_file(log)?;
             let copy = |part: &Part<'_>| printer.print_part(part, &Owner::new());
-            let is_damaged = take_objects(downloads.by_ref().take(log.objects.len()), copy).await?;
+            let is_damaged = take_objects(&mut downloads, &log.objects, &request, copy).await?;
             printer
                 .end_file()
                 .and_then(|()| printer.finish())
@@ -87,8 +91,10 @@ impl StoreCommand<'_> {
 
     /// Writes each object that has a wanted line. It stays whole, because the name of its file has its offset.
     pub(super) async fn export(&self, args: &ExportArgs) -> Result<bool> {
-        let request = Request::by_time(&args.time)?;
-        let (saved, unreadable_prefixes) = self.open(self.listed().await?, Some(&request)).await?;
+        let request = Request::by_time(&args.time, &self.config.descriptions)?;
+        let (saved, unreadable_prefixes) = self
+            .open(self.listed(Some(&request)).await?, Some(&request))
+            .await?;
         let dir = &args.dir;
         create_output_dir(dir)?;
         let format = if args.gzip {
@@ -107,6 +113,7 @@ impl StoreCommand<'_> {
             let path = dir.join(&log.name);
             fs::create_dir_all(path.parent().unwrap_or(dir))?;
             let mut printer = Printer::new(io::sink(), &request);
+            printer.begin_file(log)?;
             let copy = |part: &Part<'_>| {
                 progress.step(1);
                 if request.line_times().is_some() {
@@ -119,7 +126,7 @@ impl StoreCommand<'_> {
                 }
                 export_object(part, &path, format)
             };
-            is_incomplete |= take_objects(downloads.by_ref().take(log.objects.len()), copy).await?;
+            is_incomplete |= take_objects(&mut downloads, &log.objects, &request, copy).await?;
             printer.add_notes(&log.name.display().to_string(), &mut notes);
         }
         notes.print(&request);

@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use anyhow::Result;
 use management::ConfigError;
 use management::settings::Location;
-use tailing::archive::{self, GenerationKey, Objects, Saved};
+use tailing::archive::Saved;
 
+use super::listing::stream_dir;
 use super::request::Request;
 use super::streams::one_of_nearest;
-use super::window::is_before_window;
 use super::{StoreCommand, print_note};
 use crate::config::args::OwnerArgs;
 use crate::owner::{Owner, Templates, certain_names};
 use crate::pattern::NamePattern;
 
-/// The possible owners of each generation, by its prefix.
+/// The possible owners of the generations in each directory.
 type Candidates = BTreeMap<String, Vec<Owner>>;
 
 /// The saved logs that the flags of a command select.
@@ -43,44 +43,44 @@ impl StoreCommand<'_> {
         let streams = self.config.logs.iter().map(|logs| logs.stream_template());
         let templates = Templates::new(&self.config.store.prefix, streams);
         let filters = filters(args, &templates)?;
-        let mut listed = self.listed().await?;
+        let mut listed = self.listed(request).await?;
 
         let mut candidates = Candidates::new();
-        for (_, _, prefix) in listed.keys() {
+        for prefix in &listed.stream_dirs {
             candidates.insert(prefix.clone(), templates.owners(prefix));
         }
         if !filters.is_empty() {
             report_foreign_prefixes(&candidates);
         }
         let mut earlier_flags: Vec<String> = Vec::new();
-        earlier_flags.extend(self.stream.map(|stream| format!("--stream {stream}")));
+        earlier_flags.extend(
+            self.streams
+                .iter()
+                .map(|stream| format!("--stream {stream}")),
+        );
         for filter in filters {
             filter.apply(&mut candidates, &earlier_flags)?;
             earlier_flags.push(format!("--{} {}", filter.kind, filter.pattern));
         }
 
-        listed.retain(|(_, _, prefix), _| candidates.contains_key(prefix));
+        listed
+            .generations
+            .retain(|(_, _, prefix), _| candidates.contains_key(stream_dir(prefix)));
         let (saved, unreadable_prefixes) = self.open(listed, request).await?;
-        let owners = candidates
-            .into_iter()
-            .map(|(prefix, owners)| (prefix, certain_names(&owners)));
+        let owners = saved
+            .iter()
+            .map(|it| {
+                (
+                    it.dir.clone(),
+                    certain_names(&candidates[stream_dir(&it.dir)]),
+                )
+            })
+            .collect();
         Ok(Selection {
             saved,
             unreadable_prefixes,
-            owners: owners.collect(),
+            owners,
         })
-    }
-
-    /// Opens the listed generations, except those that ended before the requested time.
-    pub(super) async fn open(
-        &self,
-        mut listed: BTreeMap<GenerationKey, Objects>,
-        request: Option<&Request<'_>>,
-    ) -> Result<(Vec<Saved>, Vec<String>)> {
-        if let Some(request) = request {
-            listed.retain(|_, generation| !is_before_window(request, generation));
-        }
-        Ok(archive::open_all(&self.store, listed).await?)
     }
 }
 

@@ -1,5 +1,6 @@
 //! `status` and `check`: compare the log files of this machine with the journal, and save nothing.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
@@ -12,7 +13,7 @@ use tailing::disk::Disk;
 use tailing::generation::Cause;
 use tailing::journal::{Journal, NullMedium};
 use tailing::tail::{Now, Tail};
-use timestamps::MonotonicMs;
+use timestamps::{MonotonicMs, WallNs};
 
 use super::streams::{local_streams, require_one_of};
 use super::{missing_store_dir, print_note, read_journal};
@@ -28,8 +29,7 @@ const POLLS_MAX: u32 = 1500;
 
 /// Prints how much is not saved yet. The store is not queried, because the journal records its content.
 pub(super) async fn status(args: &CommonArgs, config: &Config) -> Result<bool> {
-    let stream = args.stream.as_deref();
-    if let Some(stream) = stream {
+    for stream in &args.stream {
         require_one_of(stream, &local_streams(config))?;
     }
     if let Some(dir) = missing_store_dir(config) {
@@ -38,14 +38,14 @@ pub(super) async fn status(args: &CommonArgs, config: &Config) -> Result<bool> {
         ));
     }
 
-    let recorded = read_journal(config, stream)
+    let recorded = read_journal(config, &args.stream)
         .with_context(|| format!("cannot read the state directory {}", config.state.display()))?;
     // The result comes from the process that saves logs, because testing the store needs write permission.
     let fencing = recorded
         .stores
         .get(&config.store.id())
         .map_or("unknown", |fencing| fencing.as_str());
-    let disk = Local::new(config.logs.clone()).only(stream);
+    let disk = Local::new(config.logs.clone()).only(&args.stream);
     let discarding_journal = Arc::new(Journal::new(Box::new(NullMedium), std::iter::empty()));
     let now = || Now {
         // Any origin will do that lies before the last write to each file.
@@ -132,15 +132,36 @@ pub(crate) fn check(config: &Config) -> ExitCode {
     let store = &config.store;
     let url = store.url();
     let mut report = String::new();
+    // A log that the journal knows is completed, however old it is.
+    let journal = read_journal(config, &[]).unwrap_or_default();
+    let known: BTreeSet<_> = journal.generations.values().map(|it| it.inode).collect();
+    let (skipped, found): (Vec<_>, Vec<_>) = found.into_iter().partition(|file| {
+        config.policy.is_old(&file.stat, wall_time()) && !known.contains(&file.stat.inode)
+    });
     for file in &found {
         report += &format!("{}: stream {}\n", file.path.display(), file.stream);
     }
     let count = found.len();
     report += &format!("{count} files match; their lines are saved to {url}\n");
+    if !skipped.is_empty() {
+        report += &format!(
+            "{} more files are skipped, because they are older than `ignore-older`\n",
+            skipped.len()
+        );
+    }
     if store.scheme == "file"
         && let Err(error) = management::ensure_writable(&Path::new(&store.place).join(store.root()))
     {
         report += &format!("not writable: {url}: {error}; nothing can be saved\n");
+    }
+    if let Some(file) = found
+        .iter()
+        .find(|file| file.stat.inode.born_at == WallNs::ZERO)
+    {
+        report += &format!(
+            "no birth times: the file system of {} does not record when a file was created; a file that cannot be told from a copy is saved again and counted\n",
+            file.path.display()
+        );
     }
     for path in disk.excluded() {
         report += &format!("excluded: {}\n", path.display());

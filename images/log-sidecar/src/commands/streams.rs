@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use management::ConfigError;
 use management::settings::{Location, one_of};
-use tailing::archive;
 use tailing::disk::Disk;
 
 use super::StoreCommand;
@@ -18,14 +17,16 @@ use crate::journal::StateDir;
 const NAMED_MAX: usize = 20;
 
 impl StoreCommand<'_> {
-    /// Refuses the stream that `--stream` names, unless the store has logs of it or this machine saves it.
-    pub(super) async fn require_stream(&self) -> Result<()> {
-        let Some(stream) = self.stream else {
-            return Ok(());
-        };
-        let mut streams = local_streams(self.config);
-        streams.extend(archive::streams(&self.store, self.config.store.root()).await?);
-        require_one_of(stream, &streams)
+    /// Refuses each stream that `--stream` names, unless it is `stored` or this machine saves it.
+    pub(super) fn require_streams(&self, stored: &BTreeSet<String>) -> Result<()> {
+        for stream in self
+            .streams
+            .iter()
+            .filter(|stream| !stored.contains(*stream))
+        {
+            require_one_of(stream, &(&local_streams(self.config) | stored))?;
+        }
+        Ok(())
     }
 }
 

@@ -47,7 +47,7 @@ impl StoreCommand<'_> {
 
         // The journal is read before the store, which may get more objects meanwhile. Only the machine that
         // saves the logs has one.
-        let journal = read_journal(self.config, self.stream).unwrap_or_default();
+        let journal = read_journal(self.config, self.streams).unwrap_or_default();
         let (saved, unreadable_prefixes) = self.saved().await?;
         let mut findings = Findings::default();
         for prefix in &unreadable_prefixes {

@@ -6,30 +6,27 @@
 
 mod labels;
 mod ordered;
+mod uploads;
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::path::PathBuf;
 
 use anyhow::Result;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use jiff::{SignedDuration, Timestamp};
-use tailing::archive::{Object, Objects, Saved, by_file};
+use jiff::Timestamp;
+use tailing::archive::{Object, Saved, by_file};
 use tailing::generation::Origin;
-use tailing::store::Reader as _;
+use tailing::store::{Failure, Reader as _};
 use timestamps::WallNs;
 
 use super::keys::KeyPattern;
+use super::margins::{CLOCK_SKEW_MAX, ZONE_DIFFERENCE_MAX, earliest_upload, shifted};
 use super::read::{Part, names, objects, report_missing, stored};
 use super::request::Request;
 use super::{StoreCommand, print_note};
-use crate::times::{LineTimes, TimeFormat};
+use crate::times::{Description, LineTimes, TimeFormat};
 use labels::Times;
 
-/// Tolerated skew between the clocks of an application and a store. Stores also truncate times to whole
-/// seconds.
-const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);
-/// How much two time zones differ at most.
-const ZONE_DIFFERENCE_MAX: SignedDuration = SignedDuration::from_hours(26);
 /// Number of objects from which `--ordered` is worth a note.
 const MANY_OBJECTS: usize = 100;
 /// Number of files that are sampled at the same time. Each sample is a whole object in memory.
@@ -47,15 +44,29 @@ pub(super) struct PlannedFile<'s> {
     /// The name under which the file is restored.
     pub(super) name: PathBuf,
     pub(super) origin: &'s Origin,
+    pub(super) description: &'s Description,
+    /// Whether objects without timestamps were left out only because they were uploaded after the window.
+    pub(super) has_unjudged_lines: bool,
     /// Time of the last write to the file.
     pub(super) modified_at: WallNs,
     pub(super) objects: Vec<&'s Object>,
 }
 
+/// The objects of a file that may have wanted lines.
+#[derive(Default)]
+struct Choice<'s> {
+    objects: Vec<&'s Object>,
+    /// The number of those that `--ordered` might skip.
+    later_count: usize,
+    has_unjudged_lines: bool,
+}
+
+/// Chooses the objects of one file.
 struct Planner<'a> {
     command: &'a StoreCommand<'a>,
     request: &'a Request<'a>,
-    keys: KeyPattern,
+    keys: &'a KeyPattern,
+    description: &'a Description,
 }
 
 /// The timestamps of one object.
@@ -69,32 +80,37 @@ impl StoreCommand<'_> {
     /// Chooses the objects for a request, and reports those that are missing.
     pub(super) async fn plan<'s>(
         &self,
-        request: &Request<'_>,
+        request: &Request<'s>,
         saved: &'s [Saved],
         unreadable_prefixes: &[String],
     ) -> Result<Plan<'s>> {
-        let planner = &Planner {
+        let keys = &KeyPattern::new(&self.config.store.prefix);
+        let description_of = |saved: &Saved| request.descriptions.of((&saved.seal.origin).into());
+        let planner_of = |saved: &Saved| Planner {
             command: self,
             request,
-            keys: KeyPattern::new(&self.config.store.prefix)?,
+            keys,
+            description: description_of(saved),
         };
         let files = by_file(saved);
         let mut choices = stream::iter(&files)
-            .map(|generations| planner.choose(generations))
+            .map(|generations| planner_of(generations[0]).choose(generations))
             .buffered(CONCURRENT_FILES)
             .boxed_local();
 
         let mut planned_files = Vec::new();
         let mut later_objects = 0;
         for (generations, name) in files.iter().zip(names(&files)) {
-            let (objects, later_count) = choices.try_next().await?.unwrap_or_default();
-            later_objects += later_count;
+            let choice = choices.try_next().await?.unwrap_or_default();
+            later_objects += choice.later_count;
             if let (Some(first), Some(last)) = (generations.first().copied(), generations.last()) {
                 planned_files.push(PlannedFile {
                     name,
                     origin: &first.seal.origin,
+                    description: description_of(first),
                     modified_at: last.seal.modified_at,
-                    objects,
+                    objects: choice.objects,
+                    has_unjudged_lines: choice.has_unjudged_lines,
                 });
             }
         }
@@ -107,7 +123,7 @@ impl StoreCommand<'_> {
 
         let mut relevant = Vec::new();
         for generation in saved {
-            if !planner.has_only_expired(generation).await? {
+            if !planner_of(generation).has_only_expired(generation).await? {
                 relevant.push(generation);
             }
         }
@@ -116,13 +132,21 @@ impl StoreCommand<'_> {
             is_incomplete: report_missing(&relevant, unreadable_prefixes),
         })
     }
-}
 
-/// Whether the listing shows that a generation ended before the window, so that not even its seal must be read.
-pub(super) fn is_before_window(request: &Request<'_>, generation: &Objects) -> bool {
-    let earliest = shifted(request.since.min(Timestamp::now()), -ZONE_DIFFERENCE_MAX);
-    let last_upload = generation.objects.iter().map(stored).max();
-    last_upload.unwrap_or(Timestamp::MIN) < earliest
+    /// Whether a generation may have wanted lines, judged by its seal and its first and last object.
+    pub(super) async fn may_reach_window(&self, saved: &Saved, request: &Request<'_>) -> bool {
+        let has_other_times = match request.times {
+            Some(TimeFormat::Upload) => true,
+            Some(TimeFormat::Auto) => labels::excludes(request, saved),
+            _ => false,
+        };
+        if !has_other_times {
+            return true;
+        }
+        let uploads =
+            uploads::in_window(&self.store, &Vec::from_iter(&saved.objects), request).await;
+        uploads.end > 0 && uploads.start < saved.objects.len()
+    }
 }
 
 // === impl Plan ===
@@ -137,34 +161,48 @@ impl<'s> Plan<'s> {
 // === impl Planner ===
 
 impl Planner<'_> {
-    /// Returns the objects of a file that may have wanted lines, and the number of those that `--ordered` might skip.
-    async fn choose<'s>(&self, generations: &[&'s Saved]) -> Result<(Vec<&'s Object>, usize)> {
-        let mut objects: Vec<_> = objects(generations).collect();
+    async fn choose<'s>(self, generations: &[&'s Saved]) -> Result<Choice<'s>> {
+        let store = &self.command.store;
+        let mut choice = Choice {
+            objects: objects(generations).collect(),
+            ..Choice::default()
+        };
+        let objects = &mut choice.objects;
         match self.request.times {
-            None => return Ok((objects, 0)),
+            None => return Ok(choice),
             Some(TimeFormat::Upload) => {
-                objects.retain(|object| self.is_uploaded_in_window(object));
-                return Ok((objects, 0));
+                *objects = objects[uploads::in_window(store, objects, self.request).await].to_vec();
+                return Ok(choice);
             }
             Some(_) => {}
         }
 
-        let count = objects.len();
-        self.skip_earlier_uploads(&mut objects).await?;
         // Labels record the times that `auto` reads.
-        if self.request.times == Some(TimeFormat::Auto) {
+        let is_auto = self.request.times == Some(TimeFormat::Auto);
+        let has_timeline = |saved: &&Saved| {
+            labels::timeline(self.request, saved).is_some_and(|it| !it.ends_unknown())
+        };
+        let count = objects.len();
+        if is_auto && generations.iter().all(has_timeline) {
+            objects.drain(..first_uploaded_since(objects, earliest_upload(self.request)));
+        } else {
+            self.skip_earlier_uploads(objects).await?;
+        }
+        if is_auto {
             let times = self.classify(generations, count - objects.len()).await;
-            objects = self.near_window(&objects, &times).await?;
+            let uploads = uploads::in_window(store, objects, self.request).await;
+            choice.has_unjudged_lines = times[uploads.end..].contains(&Times::Absent);
+            *objects = self.near_window(objects, &times, uploads).await?;
         }
         if self.request.is_ordered {
-            self.skip_earlier_days(&mut objects).await?;
-            self.skip_later_lines(&mut objects).await?;
-            return Ok((objects, 0));
+            self.skip_earlier_days(objects).await?;
+            self.skip_later_lines(objects).await?;
+            return Ok(choice);
         }
 
         let horizon = shifted(self.request.until, 2 * ZONE_DIFFERENCE_MAX);
-        let later_count = objects.len() - first_uploaded_since(&objects, horizon);
-        Ok((objects, later_count))
+        choice.later_count = objects.len() - first_uploaded_since(objects, horizon);
+        Ok(choice)
     }
 
     /// Classifies the objects of a file, except the first `skipped` ones.
@@ -184,20 +222,21 @@ impl Planner<'_> {
         &self,
         objects: &[&'s Object],
         times: &[Times],
+        uploads: Range<usize>,
     ) -> Result<Vec<&'s Object>> {
         let mut is_kept = vec![false; objects.len()];
         let mut indexes: Vec<_> = (0..objects.len()).collect();
         for _direction in 0..2 {
             let mut is_neighbour = false;
             for &index in &indexes {
-                if times[index] == Times::Near || self.is_uploaded_in_window(objects[index]) {
+                if times[index] == Times::Near || uploads.contains(&index) {
                     is_kept[index] = true;
                     is_neighbour = true;
                 } else if is_neighbour {
                     // Even without timestamps, a line may begin in one object and end in the next.
                     is_kept[index] = true;
                     is_neighbour = times[index] == Times::Outside
-                        && self.sample(objects[index]).await?.is_none();
+                        && matches!(self.try_sample(objects[index]).await, Ok(None));
                 }
             }
             indexes.reverse();
@@ -222,7 +261,15 @@ impl Planner<'_> {
                 .await?
                 .is_some_and(|sample| sample.has_zones)
         {
-            first = first_recent;
+            // The first recent lines may continue a record, so the last earlier timestamp is needed too.
+            let mut previous = first_recent;
+            while first < previous && first_recent < objects.len() {
+                previous -= 1;
+                if !matches!(self.try_sample(objects[previous]).await, Ok(None)) {
+                    break;
+                }
+            }
+            first = previous;
         }
         objects.drain(..first);
         Ok(())
@@ -251,7 +298,7 @@ impl Planner<'_> {
         else {
             return Ok(false);
         };
-        if u64::from(label.number) != index as u64 + saved.missing() {
+        if u64::from(label.number) != index as u64 + saved.omitted + saved.missing() {
             return Ok(false);
         }
         if last_old.is_some() {
@@ -265,8 +312,17 @@ impl Planner<'_> {
         self.request.contains(stored(object))
     }
 
-    /// Downloads an object. `None` if it has no timestamps or is damaged.
+    /// Downloads an object. `None` if it has no timestamps, is damaged or is in cold storage.
     async fn sample(&self, object: &Object) -> Result<Option<Sample>> {
+        match self.try_sample(object).await {
+            Err(error) if matches!(error.downcast_ref(), Some(Failure::Unreadable { .. })) => {
+                Ok(None)
+            }
+            result => result,
+        }
+    }
+
+    async fn try_sample(&self, object: &Object) -> Result<Option<Sample>> {
         let Some(format) = self.request.line_times() else {
             return Ok(None);
         };
@@ -276,11 +332,11 @@ impl Planner<'_> {
             return Ok(None);
         };
 
-        let mut times = LineTimes::new(format, self.request.zone.clone());
+        let mut times = LineTimes::described(format, &self.request.zone, self.description);
         let span = times.span(part.content()?, part.written()).ok().flatten();
         Ok(span.map(|span| Sample {
             span,
-            has_zones: !times.lacks_zone(),
+            has_zones: !times.lacks_zone() || self.description.zone.is_some(),
         }))
     }
 }
@@ -290,9 +346,4 @@ fn first_uploaded_since(objects: &[&Object], time: Timestamp) -> usize {
         .iter()
         .position(|object| stored(object) >= time)
         .unwrap_or(objects.len())
-}
-
-/// Adds a duration. The limits of an open window stay as they are.
-fn shifted(time: Timestamp, duration: SignedDuration) -> Timestamp {
-    time.checked_add(duration).unwrap_or(time)
 }

@@ -79,9 +79,9 @@ pub(crate) struct FormatArgs {
 pub(crate) struct CommonArgs {
     #[command(flatten)]
     pub(crate) format: FormatArgs,
-    /// Use only the logs of this stream
+    /// Use only the logs of this stream; may be repeated
     #[arg(long, value_name = "STREAM")]
-    pub(crate) stream: Option<String>,
+    pub(crate) stream: Vec<String>,
 }
 
 /// The flags that select logs by the names in their prefixes.
@@ -156,6 +156,9 @@ pub(crate) struct CatArgs {
     /// Print only lines that match this regular expression
     #[arg(long, value_name = "REGEX", value_parser = line_pattern)]
     pub(crate) grep: Option<Regex>,
+    /// Make --grep ignore upper and lower case
+    #[arg(id = "ignore-case", long, short = 'i', num_args = 0, requires = "grep")]
+    pub(crate) ignore_case: bool,
     /// Print only what containers wrote, like `docker logs`: strip the runtime's fields and join split lines
     #[arg(long, num_args = 0)]
     pub(crate) message: bool,

@@ -17,6 +17,7 @@ use tailing::tail::{PartialLine, Policy};
 use super::keys::{FileKeys, LogKeys, LogStoreKeys, NAME, Preset, RedactValue, SpareValue};
 use super::{Config, DateFrom, Logs, Spare, StoreConfig, names, placeholder_value};
 use crate::pattern::{Exclude, Pattern};
+use crate::times::{Description, Descriptions};
 
 /// Default directory of the journal, on the volume of the logs.
 const STATE: &str = ".log-sidecar";
@@ -55,8 +56,9 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
     let store_keys: LogStoreKeys = store_field.deserialize_keys(&["write-only"])?;
     let store = store(&store_field, env, &mut warnings)?;
     let mut all_logs = Vec::new();
+    let mut descriptions = Descriptions::default();
     for item in keys.logs.field(&top).items()? {
-        all_logs.push(logs(&item, &store, env, &mut warnings)?);
+        all_logs.push(logs(&item, &store, env, &mut descriptions, &mut warnings)?);
     }
     let Some(first) = all_logs.first() else {
         return Err(top.error(
@@ -121,6 +123,7 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
     };
     Ok(Config {
         logs: all_logs,
+        descriptions,
         state,
         store,
         is_write_only: store_keys.write_only,
@@ -156,6 +159,7 @@ fn logs(
     item: &Field<'_>,
     store: &StoreConfig,
     env: &dyn Environment,
+    descriptions: &mut Descriptions,
     warnings: &mut Vec<String>,
 ) -> Result<Logs, ConfigError> {
     warn_of_foreign_notations(item, &["path"], warnings);
@@ -211,6 +215,14 @@ fn logs(
     if names(&stream).any(|named| path.names().all(|known| known != named)) {
         return Err(item.error("stream: a name in braces has no value, because the path of these logs does not have it"));
     }
+
+    let description = Description {
+        zone: keys.zone.map(|zone| zone.0),
+        format: keys.time_format.map(|format| format.0),
+    };
+    descriptions
+        .add(&stream, &path, description)
+        .map_err(|error| item.error(error))?;
 
     let place = format!("{place}/{stream}").trim_start_matches('/').into();
     Ok(Logs {

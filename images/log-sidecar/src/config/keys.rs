@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use jiff::tz::TimeZone;
 use management::settings::values::{Bytes, Deferred, Entries, FilePath, Number, Texts, Time};
 use management::settings::{Expected, scalar, schema, words};
 use object_storage::StoreKeys;
@@ -13,6 +14,7 @@ use tailing::seal::Layout;
 
 use super::DateFrom;
 use crate::pattern::Pattern;
+use crate::times::{LineFormat, parse_zone};
 
 pub(super) const NAME: &str =
     "a name of letters, digits, '.', '_' and '-', or a name in braces from the path, such as {app}";
@@ -88,6 +90,10 @@ pub(super) struct LogKeys {
     /// Follow symlinks that point outside the pattern's directory.
     #[serde(default)]
     pub(super) follow_links: bool,
+    /// Time zone of timestamps that name none, such as `Europe/Berlin`.
+    pub(super) zone: Option<Zone>,
+    /// [How each record begins](reading.md#describe-a-log), such as `"%y/%m/%d %H:%M:%S"`. Detected by default.
+    pub(super) time_format: Option<Format>,
 }
 
 #[derive(Clone, Copy, Deserialize, JsonSchema, PartialEq)]
@@ -153,6 +159,8 @@ pub(super) struct SpareKeys {
     pub(super) uploads: Number<1, 64>,
 }
 
+scalar!(pub(super) Zone(TimeZone), "a time zone such as Europe/Berlin, UTC or +05:30", |text| parse_zone(text).ok());
+scalar!(pub(super) Format(LineFormat), |text| LineFormat::new(text).map_err(|error| Expected(error.to_string())));
 scalar!(pub(super) Files(Pattern), files);
 scalar!(pub(super) StreamName(String), NAME, stream_name);
 // `Redaction::add` knows the kinds, and lists them in its error.

@@ -46,8 +46,8 @@ const SPARE_DESCRIPTORS_MIN: usize = 64;
 #[derive(Default)]
 pub(crate) struct Local {
     logs: Vec<Logs>,
-    /// If set, only the files of this stream are found.
-    stream: Option<String>,
+    /// Unless this is empty, only the files of these streams are found.
+    streams: Vec<String>,
     /// The directories that the last scan visited.
     dirs: Mutex<Vec<PathBuf>>,
     /// Files and directories that match a pattern but are excluded.
@@ -151,11 +151,11 @@ impl Local {
         self.logs.iter().any(|logs| logs.path.matches(path))
     }
 
-    /// Restricts the search to the files of one stream.
+    /// Restricts the search to the files of these streams, if there are any.
     #[must_use]
-    pub(crate) fn only(self, stream: Option<&str>) -> Self {
+    pub(crate) fn only(self, streams: &[String]) -> Self {
         Self {
-            stream: stream.map(str::to_owned),
+            streams: streams.to_vec(),
             ..self
         }
     }
@@ -237,8 +237,8 @@ impl Disk for Local {
         *self.excluded.lock() = excluded.into_iter().collect();
         self.found_count.store(found.len(), Ordering::Relaxed);
 
-        if let Some(stream) = &self.stream {
-            found.retain(|file| *file.stream == **stream);
+        if !self.streams.is_empty() {
+            found.retain(|file| self.streams.iter().any(|stream| *file.stream == **stream));
         }
         found.retain_mut(|file| match metadata::of_path(&file.path) {
             Ok(stat) => {

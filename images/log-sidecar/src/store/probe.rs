@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use futures_util::future::join_all;
 use object_store::PutMode;
-use tailing::store::{Failure, Fencing, Store};
+use tailing::store::{Failure, Fencing, Reader, Store};
 
-use super::remote::Remote;
+use super::remote::{Remote, lacks_conditional_writes};
 use crate::clock::wall_time;
 
 /// Number of concurrent requests that create the same object, to test whether only one succeeds.
@@ -31,6 +31,21 @@ impl Remote {
             let _ = self.delete(key).await;
         }
         fencing
+    }
+
+    /// Fails if a start would upload nothing to a store with this `fencing`.
+    pub(crate) async fn ensure_usable(&self, fencing: Fencing) -> Result<(), Failure> {
+        if self.is_write_only() {
+            return (fencing == Fencing::Atomic)
+                .then_some(())
+                .ok_or_else(lacks_conditional_writes);
+        }
+        match self.list_first(self.root(), 1).await {
+            Err(Failure::Refused { reason }) => Err(Failure::Refused {
+                reason: format!("{reason}, or set `store.write-only: true`"),
+            }),
+            result => result.map(drop),
+        }
     }
 
     /// Creates an object with several requests at the same time, and then once more.

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use object_storage::{Counters, Problem, ProblemKind, StoreConfig};
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
 use parking_lot::Mutex;
 use tailing::object::{LABEL_BYTES_MAX, Label};
 use tailing::store::pause::Pause;
@@ -178,7 +178,10 @@ impl Remote {
         if let Some(dir) = &self.dir {
             dir.remove_leftovers(key);
         }
-        result.map_err(|error| failure(&error, &self.permissions.write))
+        match result {
+            Err(error) if Problem::is_refused_overwrite(&error) => Err(Failure::Exists),
+            result => result.map_err(|error| failure(&error, &self.permissions.write)),
+        }
     }
 
     /// Deletes an object. A missing object is not an error.
@@ -187,14 +190,14 @@ impl Remote {
     /// The store does not respond, or refuses.
     pub(crate) async fn delete(&self, key: &str) -> Result<(), Failure> {
         let delete = async || self.inner.delete(&path(key)?).await;
-        let request = async || found(delete().await, self.permissions.delete);
+        let request = async || found(key, delete().await, self.permissions.delete);
         self.with_retries(request).await.map(drop)
     }
 
     /// Returns the length of an object, or `None` if the key does not exist.
     async fn length(&self, key: &str) -> Result<Option<u64>, Failure> {
         let head = async || self.inner.head(&path(key)?).await;
-        let meta = found(self.hedging.send(&head).await, self.permissions.read)?;
+        let meta = found(key, self.hedging.send(&head).await, self.permissions.read)?;
         Ok(meta.map(|meta| meta.size))
     }
 
@@ -208,12 +211,7 @@ impl Remote {
         let prefix =
             Path::parse(prefix).map_err(|error| Failure::unavailable(error.to_string()))?;
         let list = async || {
-            let objects = self.inner.list(Some(&prefix)).map_ok(|meta| Listed {
-                key: meta.location.to_string(),
-                bytes: meta.size,
-                stored_at: u64::try_from(meta.last_modified.timestamp_millis())
-                    .map_or(WallMs::ZERO, WallMs::new),
-            });
+            let objects = self.inner.list(Some(&prefix)).map_ok(|meta| listed(&meta));
             let objects = objects.try_filter(|object| std::future::ready(is_wanted(&object.key)));
             objects
                 .take(count)
@@ -224,6 +222,29 @@ impl Remote {
         let mut objects = self.with_retries(list).await?;
         objects.sort();
         Ok(objects)
+    }
+
+    /// Adds each object below a prefix to `empty`, and keeps only one page of the listing in memory.
+    pub(crate) async fn fold<T: Clone>(
+        &self,
+        prefix: &str,
+        empty: &T,
+        add: impl Fn(&mut T, Listed),
+    ) -> Result<T, Failure> {
+        let list = async || {
+            let mut objects = self.inner.list(Some(&path(prefix)?));
+            let mut result = empty.clone();
+            while let Some(meta) = objects.try_next().await? {
+                add(&mut result, listed(&meta));
+            }
+            Ok(result)
+        };
+        self.with_retries(async || {
+            list()
+                .await
+                .map_err(|error| failure(&error, self.permissions.list))
+        })
+        .await
     }
 
     /// Retries a request a few times while the store is busy or unreachable.
@@ -278,7 +299,7 @@ impl Reader for Remote {
 
     async fn read(&self, key: &str) -> Result<Option<Bytes>, Failure> {
         let read = async || self.inner.get(&path(key)?).await?.bytes().await;
-        let request = async || found(read().await, self.permissions.read);
+        let request = async || found(key, read().await, self.permissions.read);
         self.with_retries(request).await
     }
 
@@ -289,7 +310,7 @@ impl Reader for Remote {
         }
         let range = bytes.saturating_sub(LABEL_BYTES_MAX)..bytes;
         let read = async || self.inner.get_range(&path(key)?, range.clone()).await;
-        let request = async || found(read().await, self.permissions.read);
+        let request = async || found(key, read().await, self.permissions.read);
         let end = self.with_retries(request).await?;
         Ok(end.and_then(|end| Label::parse(&end)))
     }
@@ -309,9 +330,7 @@ impl Store for Remote {
                 fencing?;
             }
             if self.is_write_only {
-                let reason = "the store lacks conditional writes, so an upload could replace saved lines; remove \
-                              `write-only`, and allow reading the store";
-                return Err(Failure::Refused { reason: reason.to_owned() });
+                return Err(lacks_conditional_writes());
             }
 
             if self.length(key).await?.is_some() {
@@ -341,16 +360,37 @@ impl Store for Remote {
     }
 }
 
+fn listed(meta: &ObjectMeta) -> Listed {
+    Listed {
+        key: meta.location.to_string(),
+        bytes: meta.size,
+        stored_at: u64::try_from(meta.last_modified.timestamp_millis())
+            .map_or(WallMs::ZERO, WallMs::new),
+    }
+}
+
+pub(super) fn lacks_conditional_writes() -> Failure {
+    let reason = "the store lacks conditional writes, so an upload could replace saved lines; remove \
+                  `write-only`, and allow reading the store";
+    Failure::Refused {
+        reason: reason.to_owned(),
+    }
+}
+
 fn path(key: &str) -> object_store::Result<Path> {
     Ok(Path::parse(key)?)
 }
 
 /// Converts the response of a store: "not found" becomes `None`, and other errors become a [`Failure`].
-fn found<T>(response: object_store::Result<T>, permission: &str) -> Result<Option<T>, Failure> {
+fn found<T>(
+    key: &str,
+    response: object_store::Result<T>,
+    permission: &str,
+) -> Result<Option<T>, Failure> {
     match response {
         Err(object_store::Error::NotFound { .. }) => Ok(None),
         Err(error) if Problem::is_unreadable_object(&error) => Err(Failure::Unreadable {
-            reason: Problem::new(&error).reason,
+            reason: format!("{key}: {}", Problem::new(&error).reason),
         }),
         Err(error) => Err(failure(&error, permission)),
         Ok(found) => Ok(Some(found)),

@@ -84,7 +84,17 @@ fn read(value: &Value) -> Option<JsonTime> {
         // MongoDB writes {"$date": …}, Log4j 2 {"epochSecond": …}, and Google {"seconds": …}.
         Value::Object(members) => {
             let names = ["$date", "epochSecond", "seconds"];
-            read(names.iter().find_map(|name| members.get(*name))?)
+            let time = read(names.iter().find_map(|name| members.get(*name))?)?;
+            let fraction = ["nanoOfSecond", "nanos"]
+                .iter()
+                .find_map(|name| members.get(*name)?.as_i64());
+            match (time, fraction) {
+                (JsonTime::Instant(time), Some(nanos @ 0..1_000_000_000)) => time
+                    .checked_add(jiff::SignedDuration::from_nanos(nanos))
+                    .ok()
+                    .map(JsonTime::Instant),
+                (time, _) => Some(time),
+            }
         }
         _ => None,
     }

@@ -5,26 +5,22 @@ use std::collections::HashSet;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use tailing::period::{LineClock, Timestamps};
+use tailing::timeline::LogName;
 use timestamps::{WallMs, WallNs};
 
-use super::{LineTimes, TimeFormat};
+use super::{Descriptions, LineTimes, TimeFormat};
 use crate::container::Entry;
 
 /// The last day that the name of a prefix can have, 9999-12-30.
 const LATEST: WallMs = WallMs::new(253_402_128_000_000);
 
 /// Reads timestamps as `cat --times auto` does.
-pub(crate) struct PartitionTimes {
-    /// The time zone of timestamps that name none.
-    pub(crate) zone: TimeZone,
-}
-
-impl Timestamps for PartitionTimes {
-    fn clock(&self, first_lines: &[u8], modified_at: WallNs) -> LineClock {
+impl Timestamps for Descriptions {
+    fn clock(&self, log: LogName<'_>, first_lines: &[u8], modified_at: WallNs) -> LineClock {
         let written = Timestamp::from_nanosecond(modified_at.ticks().into())
             .ok()
             .filter(|_| !matches!(modified_at, WallNs::ZERO | WallNs::NEVER));
-        let mut times = LineTimes::new(TimeFormat::Auto, self.zone.clone());
+        let mut times = LineTimes::described(TimeFormat::Auto, &TimeZone::system(), self.of(log));
         // Reading from memory cannot fail.
         let _ = times.begin_part(first_lines, written.unwrap_or_else(Timestamp::now));
 

@@ -12,11 +12,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use memchr::memchr_iter;
-use tailing::timeline::{Span, SpanReader, WallSeconds};
+use tailing::timeline::{FormatId, LogName, Span, SpanReader, SpanReaders, WallSeconds};
 use timestamps::WallNs;
 
 use super::stamp::stamps;
-use super::{JOURNAL_ENTRY, LineTimes, TimeFormat, json, position};
+use super::{Descriptions, JOURNAL_ENTRY, LineFormat, LineTimes, TimeFormat, json, position};
 use crate::container;
 use candidate::{Candidate, Minute};
 use template::{Anchor, Templates};
@@ -38,15 +38,30 @@ struct Reader {
     /// Minutes that `span` contains, the most recent one first.
     minutes: VecDeque<Minute>,
     templates: Templates,
+    /// With `time-format`: the last parsed line, up to its minute.
+    known_beginning: Option<Vec<u8>>,
     /// The beginning of a line whose end is in the next piece.
     line: Vec<u8>,
     read_bytes: usize,
     parsed_lines: usize,
 }
 
+impl SpanReaders for Descriptions {
+    fn format(&self, log: LogName<'_>) -> Option<FormatId> {
+        self.of(log).format.as_ref().map(|format| format.id)
+    }
+
+    fn reader(&self, log: LogName<'_>, modified_at: WallNs) -> Box<dyn SpanReader> {
+        span_reader(self.of(log).format.clone(), modified_at)
+    }
+}
+
 /// Returns a reader for one object of a file that was last written to at `modified_at`.
-pub(crate) fn span_reader(modified_at: WallNs) -> Box<dyn SpanReader> {
+///
+/// A time without a zone is read as UTC, so that the span holds whichever zone a later reader has.
+fn span_reader(format: Option<LineFormat>, modified_at: WallNs) -> Box<dyn SpanReader> {
     let mut times = LineTimes::new(TimeFormat::Auto, TimeZone::UTC);
+    times.line_format = format;
     times.written =
         Timestamp::from_nanosecond(modified_at.ticks().into()).unwrap_or(Timestamp::MAX);
     Box::new(Reader {
@@ -54,6 +69,7 @@ pub(crate) fn span_reader(modified_at: WallNs) -> Box<dyn SpanReader> {
         span: None,
         minutes: VecDeque::new(),
         templates: Templates::default(),
+        known_beginning: None,
         line: Vec::new(),
         read_bytes: 0,
         parsed_lines: 0,
@@ -76,11 +92,50 @@ impl Reader {
     /// Takes the line that fills the first `length` bytes of `text`.
     fn take_line(&mut self, text: &[u8], length: usize) {
         let line = &text[..length];
+        if self.times.line_format.is_some() {
+            return self.take_described(line);
+        }
         let is_covered = !line.starts_with(JOURNAL_ENTRY)
             && (self.templates.matches(text, Anchor::of(line)) || self.search(line));
         if !is_covered {
             self.parse(line);
         }
+    }
+
+    #[inline(never)]
+    fn take_described(&mut self, line: &[u8]) {
+        if self
+            .known_beginning
+            .as_ref()
+            .is_some_and(|known| line.starts_with(known))
+        {
+            return;
+        }
+        let Some(time) = self.times.own_time(line) else {
+            return;
+        };
+        if self.widen(time) && container::time(line).is_none() {
+            let format = self
+                .times
+                .line_format
+                .as_ref()
+                .filter(|it| it.ends_with_seconds);
+            let minute_end = format.and_then(|it| it.stamp(line)?.minute_end);
+            self.known_beginning = minute_end.map(|end| line[..end].to_vec());
+        }
+    }
+
+    /// Adds the minute of a line to the span. Returns whether its end has moved.
+    fn widen(&mut self, time: Timestamp) -> bool {
+        let seconds = whole_seconds(time);
+        let own = Span {
+            earliest: seconds - PRECISION,
+            latest: seconds + PRECISION,
+            lacks_zone: self.times.lacks_zone(),
+        };
+        let span = self.span.unwrap_or(own);
+        self.span = Some(span.union(own));
+        own.latest > span.latest
     }
 
     /// Returns whether the line has no timestamp, or one of a known minute. Such a line becomes a template.
@@ -119,15 +174,8 @@ impl Reader {
             self.parsed_lines += 1;
             return;
         };
-        let seconds = whole_seconds(time);
-        let own = Span {
-            earliest: seconds - PRECISION,
-            latest: seconds + PRECISION,
-            lacks_zone: self.times.lacks_zone(),
-        };
-        let span = self.span.unwrap_or(own);
-        self.parsed_lines += usize::from(own.latest <= span.latest);
-        self.span = Some(span.union(own));
+        let is_later = self.widen(time);
+        self.parsed_lines += usize::from(!is_later);
 
         if let Some(minute) = self.minute_of(line, time)
             && !self.minutes.contains(&minute)

@@ -105,6 +105,8 @@ const ABBREVIATIONS: [(&[u8], i8); 24] = [
 /// How much later than the last write to its file a line may seem: its time may be that of a zone east of
 /// Greenwich, and clocks differ.
 const AHEAD: SignedDuration = SignedDuration::from_hours(24);
+/// How far the lines of several threads may be out of order.
+const DISORDER_MAX: SignedDuration = SignedDuration::from_mins(1);
 /// A February 29th without a year is at most this many years ago.
 const LEAP_YEARS_APART: i16 = 8;
 
@@ -177,7 +179,7 @@ pub(super) fn latest(written: Timestamp) -> Timestamp {
     written.checked_add(AHEAD).unwrap_or(Timestamp::MAX)
 }
 
-fn read(found: &Captures<'_>) -> Option<Stamp> {
+pub(super) fn read(found: &Captures<'_>) -> Option<Stamp> {
     let whole = found.get(0)?;
     let (format, time) = match found.name("epoch") {
         Some(_) => (Format::Other, Written::Instant(read_epoch(found)?)),
@@ -194,7 +196,7 @@ fn read(found: &Captures<'_>) -> Option<Stamp> {
 
 fn read_epoch(found: &Captures<'_>) -> Option<Timestamp> {
     let time = from_epoch(number(found, "epoch")?)?;
-    let nanoseconds = nanoseconds(found, "epoch_fraction");
+    let nanoseconds = nanoseconds(found, "epoch_fraction").max(nanoseconds(found, "fraction"));
     time.checked_add(SignedDuration::from_nanos(nanoseconds.into()))
         .ok()
 }
@@ -236,7 +238,8 @@ fn read_date(found: &Captures<'_>) -> Option<(Format, Option<i16>, i8, i8)> {
         return None;
     }
 
-    let year = number(found, year_group);
+    let year =
+        number(found, year_group).or_else(|| Some(2000 + number::<i16>(found, "year_of_century")?));
     let month = number(found, month_group).or_else(|| month_by_name(found, month_group))?;
     let day = number(found, day_group)?;
     match year {
@@ -279,7 +282,9 @@ fn number<N: std::str::FromStr>(found: &Captures<'_>, name: &str) -> Option<N> {
 
 fn month_by_name(found: &Captures<'_>, name: &str) -> Option<i8> {
     let name = found.name(name)?.as_bytes();
-    let index = MONTHS.iter().position(|month| *month == name)?;
+    let index = MONTHS
+        .iter()
+        .position(|month| month.eq_ignore_ascii_case(name))?;
     i8::try_from(index + 1).ok()
 }
 
@@ -341,12 +346,13 @@ impl Stamp {
 }
 
 /// Converts a wall-clock time in `zone` to an instant. When summer time ends, one hour occurs twice. A log does
-/// not go back in time, so the second occurrence is used if the first is before the `previous` line.
+/// not go far back in time, so the second occurrence is used if the first is well before the `previous` line.
 fn instant(clock: DateTime, zone: &TimeZone, previous: Option<Timestamp>) -> Option<Timestamp> {
     let times = zone.to_ambiguous_timestamp(clock);
     let is_repeated = matches!(times.offset(), jiff::tz::AmbiguousOffset::Fold { .. });
     let first = times.compatible().ok()?;
-    if is_repeated && previous.is_some_and(|previous| first < previous) {
+    if is_repeated && previous.is_some_and(|previous| previous.duration_since(first) > DISORDER_MAX)
+    {
         return times.later().ok();
     }
     Some(first)

@@ -543,3 +543,19 @@ fn time_arguments_are_read_as_in_docker_and_journalctl() {
         assert!(TimeArg::parse(text).is_err(), "{text}");
     }
 }
+
+#[test]
+fn a_line_that_is_slightly_late_does_not_end_summer_time() {
+    let lines = ["2026-10-25 02:10:00.002 a", "2026-10-25 02:10:00.001 b"];
+    let found = times_of(&lines, times(TimeFormat::Auto, "Europe/Berlin"));
+    assert_eq!(found[1], time("2026-10-25T00:10:00.001Z"));
+}
+
+#[test]
+fn an_instant_in_json_keeps_its_fraction() {
+    let line = br#"{"instant":{"epochSecond":1797922800,"nanoOfSecond":900000000}}"#;
+    assert_eq!(
+        times(TimeFormat::Auto, "UTC").of(line),
+        time("2026-12-22T07:00:00.9Z")
+    );
+}

@@ -10,7 +10,6 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use testing::file_system::{self, Property};
 use testing::{Child, Signal, child, free_address, wait};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_log-sidecar");
@@ -150,8 +149,6 @@ impl Rig {
     }
 
     fn with(dir: TempDir, store: String, more: &str, env: Vec<(String, String)>) -> Self {
-        // Without birth times, the order of files and the recognition of copies vary from run to run.
-        file_system::require(Property::BirthTimes);
         fs::create_dir(dir.path().join("logs")).unwrap();
         let rig = Self {
             dir,

@@ -16,8 +16,10 @@ mod layouts;
 
 mod commands;
 mod crashes;
+mod described;
 mod descriptors;
 mod environment;
+mod fuse;
 mod in_place;
 mod lifecycle;
 mod management;

@@ -326,3 +326,74 @@ fn an_old_file_with_unreadable_objects_is_not_ignored() {
     rig.drain();
     assert_saved(&store, &(lines(0..10) + &lines(0..20)));
 }
+
+#[test]
+fn a_forbidden_overwrite_means_that_the_object_exists() {
+    let store = Store::start();
+    store.bucket().forbids_overwrites = true;
+    let rig = rig(&store, DATED, true);
+    assert_eq!(rig.run(&["probe"]).stdout, b"fencing=atomic\n");
+}
+
+#[test]
+fn probe_fails_if_a_start_could_not_read_the_store() {
+    let store = Store::start();
+    store.bucket().is_write_only = true;
+    assert!(rig(&store, DATED, true).run(&["probe"]).status.success());
+    let output = rig(&store, DATED, false).run(&["probe"]);
+    assert_eq!(output.status.code(), Some(69));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("write-only: true"));
+}
+
+#[test]
+fn a_log_that_is_rotated_while_recovery_waits_is_saved_once() {
+    for rotation in [
+        "gzip app.log",
+        "rm app.log",
+        "cp app.log app.log.1; : > app.log",
+    ] {
+        println!("{rotation}");
+        let store = Store::start();
+        let rig = rig(&store, DATED, false);
+        rig.write("app.log", &lines(0..400));
+        rig.drain();
+        fs::remove_dir_all(rig.state()).unwrap();
+        rig.write("app.log", &lines(400..450));
+
+        // The store responds to nothing while its bucket is locked.
+        let bucket = store.bucket();
+        let child = rig.start();
+
+        assert!(
+            testing::child::command("sh", &["-c", rotation])
+                .env("PATH", "/usr/bin:/bin")
+                .current_dir(rig.logs())
+                .status()
+                .unwrap()
+                .success()
+        );
+        drop(bucket);
+        assert_eq!(rig.stop(child), 0);
+        assert_saved(&store, &lines(0..450));
+    }
+}
+
+#[test]
+fn an_archive_is_recognised_although_many_logs_began_after_its_original() {
+    let store = Store::start();
+    let rig = rig(&store, DATED, false);
+    rig.write("app.log", &lines(0..100));
+    rig.drain();
+    for job in 100..180 {
+        rig.write(&format!("job-{job}.log"), &lines(job..job + 1));
+    }
+    rig.write("app.log", &lines(180..200));
+    rig.drain();
+    for job in 100..180 {
+        fs::remove_file(rig.logs().join(format!("job-{job}.log"))).unwrap();
+    }
+    compress_all(&rig);
+    fs::remove_dir_all(rig.state()).unwrap();
+    rig.drain();
+    assert_saved(&store, &lines(0..200));
+}

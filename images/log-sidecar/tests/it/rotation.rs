@@ -8,6 +8,7 @@ use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
+use testing::file_system::{self, Property};
 use testing::{http, wait};
 
 use crate::harness::{Rig, assert_same, lines};
@@ -430,6 +431,9 @@ fn a_file_that_is_written_anew_loses_nothing() {
 
 #[test]
 fn a_file_that_is_overwritten_with_the_same_lines_is_saved_again_and_counted() {
+    if file_system::lacks(Property::BirthTimes) {
+        return;
+    }
     let rig = Rig::new("cut: {age: 100ms}");
     let log = rig.logs().join("report.log");
     let text = report("no orders");

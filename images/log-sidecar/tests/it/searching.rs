@@ -41,6 +41,9 @@ fn a_match_is_printed_with_its_stack_trace() {
     let java =
         "java.io.IOException: no\n\tat a.B.c(B.java:1)\nCaused by: a.Full: disk\n\t... 3 more\n";
     let python = "Traceback (most recent call last):\n  File \"a.py\", line 1\nOSError: disk\n";
+    let python = &format!(
+        "{python}\nThe above exception was the direct cause of the following exception:\n\n{python}"
+    );
     for runtime in ["", "2024-03-01T07:00:00Z stderr F "] {
         let wrapped = |text: &str| -> String {
             text.lines()
@@ -107,5 +110,71 @@ fn streams_and_replicas_are_sorted_by_time_and_named() {
     assert_eq!(
         serde_json::from_str::<Value>(&line).unwrap(),
         json!({"stream": "web", "host": "node", "pod": "web-1", "file": "app.log", "line": "  trace"})
+    );
+}
+
+#[test]
+fn a_pattern_sees_the_line_break_only_if_it_names_it() {
+    let rig = saved(&[("app.log", "a\n\nB \n")]);
+    for (pattern, expected) in [("^$", "\n"), (r"\s$", "B \n"), (r"a\n", "a\n"), ("b", "")] {
+        assert_eq!(printed(&rig, &["cat", "--grep", pattern]), expected);
+    }
+    assert_eq!(
+        printed(&rig, &["cat", "--ignore-case", "--grep", "b"]),
+        "B \n"
+    );
+}
+
+#[test]
+fn a_line_on_stdout_does_not_end_a_trace_on_stderr() {
+    let lines = [
+        "stderr F ERROR failed",
+        "stdout F served",
+        "stderr F \tat a.B",
+        "stdout F served",
+        "stderr F \tat c.D",
+        "stderr F INFO next",
+    ];
+    let rig = saved(&[(
+        "app.log",
+        &lines
+            .map(|line| format!("2024-03-01T07:00:00Z {line}\n"))
+            .concat(),
+    )]);
+    for pattern in ["ERROR", "c.D"] {
+        assert_eq!(
+            printed(
+                &rig,
+                &["cat", "--message", "--multiline", "--grep", pattern]
+            ),
+            "ERROR failed\n\tat a.B\n\tat c.D\n"
+        );
+    }
+}
+
+#[test]
+fn several_streams_can_be_chosen() {
+    let rig = Rig::new("");
+    rig.configure("{app}.log");
+    fs::write(
+        rig.config(),
+        fs::read_to_string(rig.config())
+            .unwrap()
+            .replace("stream: web", "stream: '{app}'"),
+    )
+    .unwrap();
+    for name in ["a", "b", "c"] {
+        rig.write(&format!("{name}.log"), &format!("{name}\n"));
+    }
+    rig.drain();
+    assert_eq!(
+        printed(&rig, &["cat", "--stream", "c", "--stream", "a"]),
+        "a\nc\n"
+    );
+    assert_eq!(
+        rig.run(&["cat", "--stream", "a", "--stream", "d"])
+            .status
+            .code(),
+        Some(2)
     );
 }

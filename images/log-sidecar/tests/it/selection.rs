@@ -15,8 +15,10 @@ fn ignore_older_completes_a_partly_saved_file_without_the_journal() {
     rig.write("other.log", "ignored\n");
     for name in ["app.log", "other.log"] {
         let file = File::open(rig.logs().join(name)).unwrap();
-        file.set_modified(SystemTime::now() - Duration::from_hours(30 * 24))
-            .unwrap();
+        testing::file_system::set_written_at(
+            &file,
+            SystemTime::now() - Duration::from_hours(30 * 24),
+        );
     }
     fs::remove_dir_all(rig.state()).unwrap();
     rig.drain();
@@ -47,4 +49,18 @@ fn both_streams_are_readable_after_a_change_and_a_lost_journal() {
         assert_eq!(String::from_utf8_lossy(&output.stdout), lines(numbers));
     }
     assert_eq!(rig.verify(&["--deep"]).code, 0);
+}
+
+#[test]
+fn check_counts_the_files_that_are_too_old() {
+    let rig = Rig::new("ignore-older: 7d");
+    rig.write("new.log", "new\n");
+    rig.write("old.log", "old\n");
+    let old = File::open(rig.logs().join("old.log")).unwrap();
+    testing::file_system::set_written_at(&old, SystemTime::now() - Duration::from_hours(30 * 24));
+    let report = String::from_utf8(rig.run(&["check"]).stdout).unwrap();
+    assert!(
+        report.contains("\n1 files match") && report.contains("\n1 more files are skipped"),
+        "{report}"
+    );
 }

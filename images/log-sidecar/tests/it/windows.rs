@@ -193,14 +193,19 @@ fn skipping_objects_changes_no_output() {
     .concat();
     for (has_dates, first_upload) in [(false, 0), (true, 0), (false, 7 * DAY)] {
         let (rig, bucket) = archive(&text, has_dates, first_upload);
-        let search =
-            || [600, 610, 700, 800, DAY + 100, 3 * DAY].map(|since| window(&rig, &["cat"], since));
-        let found = search();
+        let search_in = |rig: &Rig| {
+            [600, 610, 700, 800, DAY + 100, 3 * DAY].map(|since| window(rig, &["cat"], since))
+        };
+        let found = search_in(&rig);
         assert!(found[0].contains(&log(605..606)));
         assert_eq!(found[2], log(700..701).repeat(13));
 
+        let large = rig.beside().with_variable("TEST_LARGE_ARCHIVE", "1");
+        fs::copy(rig.config(), large.config()).unwrap();
+        assert_eq!(found, search_in(&large), "{has_dates} {first_upload}");
+
         forget_timelines(&bucket);
-        assert_eq!(found, search(), "{has_dates} {first_upload}");
+        assert_eq!(found, search_in(&rig), "{has_dates} {first_upload}");
     }
 }
 
@@ -253,8 +258,11 @@ fn cold_objects_before_the_window_are_not_read() {
 
 #[test]
 fn a_missing_object_is_damage_unless_it_came_before_the_window() {
-    for first_upload in [0, DAY] {
-        let (rig, bucket) = archive(&log(0..DAY), false, first_upload);
+    for (first_upload, is_large) in [(0, false), (DAY, false), (0, true)] {
+        let (mut rig, bucket) = archive(&log(0..DAY), false, first_upload);
+        if is_large {
+            rig = rig.with_variable("TEST_LARGE_ARCHIVE", "1");
+        }
         let assert_damage = |since| {
             let output = rig.run(&["cat", "--since", &at(since).to_string()]);
             assert_eq!(output.status.code(), Some(1), "{}", errors(&output));
@@ -283,4 +291,56 @@ fn restore_writes_the_lines_of_a_window_and_export_its_objects() {
             .collect();
         assert_eq!(texts, [expected]);
     }
+}
+
+#[test]
+fn a_known_zone_needs_no_margin() {
+    let local = |minutes| log(minutes).replace('Z', "");
+    let (rig, bucket) = archive(&local(0..15 * DAY), false, 16 * DAY);
+    assert_eq!(
+        window(&rig, &["cat", "--zone", "+02:00"], 5 * DAY),
+        local(5 * DAY + 120..5 * DAY + 130)
+    );
+    // The 52 hours alone are 31 objects.
+    assert!(bucket.lock().downloads < 28);
+}
+
+#[test]
+fn a_cold_object_fails_only_a_window_that_is_near() {
+    let (rig, bucket) = archive(&log(0..6 * DAY), true, 0);
+    let key = bucket.lock().objects.keys().last().cloned().unwrap();
+    bucket.lock().cold.insert(key.clone());
+    for (until, code, expected) in [(10, 0, log(0..10)), (6 * DAY, 69, String::new())] {
+        let output = rig.run(&["cat", "--until", &at(until).to_string()]);
+        assert_eq!(output.status.code(), Some(code));
+        assert!(errors(&output).contains(&key), "{output:?}");
+        assert_eq!(output.stdout, expected.as_bytes());
+    }
+}
+
+#[test]
+fn a_copied_archive_gives_the_lines_of_the_original() {
+    let text = "INFO:root:booked\n".repeat(500);
+    let copied = Timestamp::now().duration_since(at(0)).as_mins() + 9 * DAY;
+    let (rig, _) = archive(&text, false, copied);
+    let now = (Timestamp::now() + SignedDuration::from_secs(1)).to_string();
+    for times in ["auto", "upload"] {
+        assert_eq!(
+            printed(
+                &rig,
+                &["cat", "--times", times, "--since", "1h", "--until", &now]
+            ),
+            text
+        );
+        assert_eq!(window(&rig, &["cat", "--times", times], copied), "");
+    }
+}
+
+#[test]
+fn a_line_that_is_ahead_of_its_upload_is_found() {
+    let (rig, bucket) = archive(&log(0..DAY), false, 0);
+    for (_, uploaded) in bucket.lock().objects.values_mut() {
+        *uploaded -= SignedDuration::from_hours(5);
+    }
+    assert_eq!(window(&rig, &["cat"], 600), log(600..610));
 }

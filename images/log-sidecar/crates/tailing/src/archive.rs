@@ -3,9 +3,7 @@
 //! Keys are read from their end, so logs are found below any directory of the store:
 //! `…/STREAM/GENERATION/START.zst`, and the seal beside them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-
-use futures_util::{StreamExt, TryStreamExt, stream};
+use std::collections::{BTreeMap, HashMap};
 
 use crate::generation::{Compression, GenerationId};
 use crate::object::{Label, Seal};
@@ -44,6 +42,8 @@ pub struct Saved {
     pub objects: Vec<Object>,
     /// Keys of objects without a readable label, as after an upload that was cut off.
     pub damaged: Vec<String>,
+    /// Number of further objects that the store has, and that a reader has left out of `objects`.
+    pub omitted: u64,
     /// Whether the generation has a seal, so that nothing is added to it.
     pub sealed: bool,
     /// Keys of the objects that hold the seal.
@@ -69,12 +69,13 @@ impl Saved {
         if self.objects.is_empty() {
             return 0;
         }
-        u64::from(self.seal.objects).saturating_sub(self.objects.len() as u64)
+        u64::from(self.seal.objects).saturating_sub(self.objects.len() as u64 + self.omitted)
     }
 }
 
 /// Parses a key into its generation and the object's offset in the log file. A seal has no offset.
-pub(crate) fn parse(key: &str) -> Option<(GenerationKey, Option<u64>)> {
+#[must_use]
+pub fn parse(key: &str) -> Option<(GenerationKey, Option<u64>)> {
     let (dir, file) = key.rsplit_once('/')?;
     let mut parts = dir.rsplit('/');
     let id = parts.next()?.parse().ok()?;
@@ -93,36 +94,19 @@ pub(crate) fn parse(key: &str) -> Option<(GenerationKey, Option<u64>)> {
     Some((generation_key, Some(start.parse().ok()?)))
 }
 
-/// Names of all streams below a prefix.
-///
-/// # Errors
-/// The store does not respond.
-pub async fn streams(store: &impl Reader, root: &str) -> Result<BTreeSet<String>, Failure> {
-    let objects = store.list(root).await?;
-    Ok(objects
-        .iter()
-        .filter_map(|listed| parse(&listed.key))
-        .map(|((stream, _, _), _)| stream)
-        .collect())
-}
-
-/// Lists the generations below a directory of the store, of one stream or of all.
+/// Lists the generations below a directory of the store.
 ///
 /// # Errors
 /// The store does not respond.
 pub async fn list(
     store: &impl Reader,
     root: &str,
-    stream: Option<&str>,
 ) -> Result<BTreeMap<GenerationKey, Objects>, Failure> {
     let mut all = BTreeMap::<GenerationKey, Objects>::new();
     for listed in store.list(root).await? {
         let Some((generation_key, start)) = parse(&listed.key) else {
             continue;
         };
-        if stream.is_some_and(|stream| stream != generation_key.0) {
-            continue;
-        }
         let objects = all.entry(generation_key).or_default();
         match start {
             Some(start) => objects.objects.push(Object { start, listed }),
@@ -174,6 +158,7 @@ pub async fn open(
         seal,
         objects,
         damaged,
+        omitted: 0,
         sealed: !seal_keys.is_empty(),
         seal_keys,
     }))
@@ -192,39 +177,6 @@ fn so_far(label: Label, start: u64, bytes: u64) -> Seal {
         modified_at: label.modified_at,
         gaps: Vec::new(),
     }
-}
-
-/// Opens the generations that [`list`] has found. Returns them in the order in which they were written, and the
-/// directories of generations without a readable object.
-///
-/// # Errors
-/// The store does not respond.
-pub async fn open_all(
-    store: &impl Reader,
-    all: BTreeMap<GenerationKey, Objects>,
-) -> Result<(Vec<Saved>, Vec<String>), Failure> {
-    let open = |(place, objects): (GenerationKey, Objects)| async move {
-        let dir = place.2.clone();
-        Ok((dir, open(store, place, objects).await?))
-    };
-    let opened: Vec<(String, Option<Saved>)> = stream::iter(all)
-        .map(open)
-        .buffered(REQUESTS)
-        .try_collect()
-        .await?;
-    let mut saved = Vec::new();
-    let mut unreadable_dirs = Vec::new();
-    for (dir, generation) in opened {
-        match generation {
-            Some(generation) => saved.push(generation),
-            None => unreadable_dirs.push(dir),
-        }
-    }
-    saved.sort_by_cached_key(|saved| {
-        let origin = &saved.seal.origin;
-        (origin.stream.clone(), origin.sequence, origin.generation)
-    });
-    Ok((saved, unreadable_dirs))
 }
 
 /// Groups generations by log file. A file has several if it was quiet for long, or if each day has its own.

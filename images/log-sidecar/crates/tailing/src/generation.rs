@@ -18,7 +18,7 @@ use timestamps::{WallMs, WallNs};
 use crate::digest::Digest;
 use crate::disk::{Inode, Window};
 use crate::prefix::{Fingerprint, Prefix};
-use crate::timeline::Timeline;
+use crate::timeline::{LogName, Timelines};
 
 /// Recorded instead of the modification time if a file may differ from the saved content. No file has this
 /// time, so the next look at the file compares the content.
@@ -73,6 +73,24 @@ pub struct Origin {
     pub follows: Option<GenerationId>,
     /// Name of the first file, as [`escaped`] gives it.
     pub name: String,
+}
+
+impl<'a> From<&'a Origin> for LogName<'a> {
+    fn from(origin: &'a Origin) -> Self {
+        Self {
+            stream: &origin.stream,
+            file: &origin.name,
+        }
+    }
+}
+
+impl<'a> From<&'a Generation> for LogName<'a> {
+    fn from(generation: &'a Generation) -> Self {
+        Self {
+            stream: &generation.stream,
+            file: &generation.name,
+        }
+    }
 }
 
 /// The state of a generation. The journal has a line for each.
@@ -134,7 +152,7 @@ pub struct Generation {
     pub chain: Digest,
     /// The timestamps of the same lines. Older versions did not record them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub timeline: Option<Timeline>,
+    pub timeline: Option<Timelines>,
     /// The object that is being uploaded. After a crash, it may be in the store.
     pub intent: Option<Box<Intent>>,
     /// Bytes that were lost at the end of the generation.

@@ -16,6 +16,7 @@ pub mod store;
 
 pub mod digest;
 pub mod generation;
+pub mod key_template;
 pub mod prefix;
 pub mod tail;
 

@@ -16,7 +16,7 @@ use crate::digest::{Digest, Sha256};
 use crate::disk::{File, Source};
 use crate::generation::{Compression, Gap, Origin};
 use crate::prefix::Prefix;
-use crate::timeline::Timeline;
+use crate::timeline::Timelines;
 
 /// How many bytes of a file are read, redacted and compressed at a time.
 pub const PIECE_BYTES: usize = 256 * 1024;
@@ -54,7 +54,7 @@ pub struct Label {
     pub chain: Digest,
     /// The timestamps of the same lines. Older versions did not record them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub timeline: Option<Timeline>,
+    pub timeline: Option<Timelines>,
     /// Time when the object was made.
     #[serde(rename = "saved_ms")]
     pub saved_at: WallMs,
@@ -88,7 +88,7 @@ pub struct Seal {
     pub chain: Digest,
     /// The timestamps of the same lines. Older versions did not record them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub timeline: Option<Timeline>,
+    pub timeline: Option<Timelines>,
     /// Time of the last write to the log file.
     #[serde(rename = "modified_ns")]
     pub modified_at: WallNs,

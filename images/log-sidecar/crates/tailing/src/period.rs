@@ -8,6 +8,7 @@ use timestamps::{WallMs, WallNs};
 
 use crate::disk::{File, Source};
 use crate::generation::Generation;
+use crate::timeline::LogName;
 
 /// Each step back in time begins a generation. If one piece of a log has more steps than this, as with two clocks that
 /// write to one file, the earlier lines stay in the later directory. Otherwise each line could become an object.
@@ -35,7 +36,7 @@ pub type LineClock = Box<dyn FnMut(&[u8]) -> Option<WallMs>>;
 /// Reads the timestamps of log lines.
 pub trait Timestamps: Sync {
     /// Returns a reader for a part of a log that begins with `first_lines`, and was last written to at `modified_at`.
-    fn clock(&self, first_lines: &[u8], modified_at: WallNs) -> LineClock;
+    fn clock(&self, log: LogName<'_>, first_lines: &[u8], modified_at: WallNs) -> LineClock;
 }
 
 /// The part of a log that is uploaded next.
@@ -125,7 +126,8 @@ pub(crate) fn first_run<F: File>(
         if piece.is_empty() {
             break;
         }
-        let clock = clock.get_or_insert_with(|| timestamps.clock(piece, part.modified_at));
+        let clock = clock
+            .get_or_insert_with(|| timestamps.clock(generation.into(), piece, part.modified_at));
         let mut period_of = |line: &[u8]| Some(Period::at(clock(line)?).rounded(unit));
         let steps = steps(piece, offset, is_within_line, &mut period_of);
 

@@ -29,7 +29,7 @@ use crate::journal::JournalState;
 use crate::object::Encoder;
 use crate::period::Timestamps;
 use crate::store::{Failure, Reader};
-use crate::tail::{Now, Tail};
+use crate::tail::{HeldFile, Now, Tail};
 use catalog::{Catalog, FileId};
 use comparison::Common;
 pub use content::same_content;
@@ -85,6 +85,8 @@ struct Recovery<'a, R> {
     recovered: Recovered,
 }
 
+type HeldFiles<'a, D> = BTreeMap<Inode, &'a HeldFile<<D as Disk>::File>>;
+
 /// How a file may be related to a generation.
 #[derive(Clone, Copy, PartialEq)]
 enum Relation {
@@ -94,14 +96,15 @@ enum Relation {
     Copy,
 }
 
-/// Finds the generations of existing files that the journal does not know. `pod_prefix` returns the prefix of
+/// Finds the generations of existing and `held` files that the journal does not know. `pod_prefix` returns the prefix of
 /// `store.url` for a file that an earlier pod may have saved in its own directory.
 ///
 /// # Errors
 /// The store does not respond, or denies access.
-pub async fn recover<'a>(
+pub async fn recover<'a, D: Disk>(
     store: &impl Reader,
-    disk: &impl Disk,
+    disk: &D,
+    held: &[HeldFile<D::File>],
     encoding: Encoding<'_>,
     known: &KnownFiles,
     pod_prefix: &dyn Fn(&Found) -> Option<&'a str>,
@@ -116,9 +119,15 @@ pub async fn recover<'a>(
         decided_inodes: BTreeSet::new(),
         recovered: Recovered::default(),
     };
+    let held: HeldFiles<'_, D> = held.iter().map(|it| (it.found.stat.inode, it)).collect();
     for _ in 0..PASSES {
         let (mut files, _) = disk.find();
         recovery.existing_files = files.iter().map(file_id).collect();
+        let unnamed = held
+            .values()
+            .map(|it| &it.found)
+            .filter(|it| !recovery.existing_files.contains(&file_id(it)));
+        files.extend(unnamed.cloned());
         files.retain(|it| {
             known.needs_search(it) && !recovery.decided_inodes.contains(&it.stat.inode)
         });
@@ -131,9 +140,13 @@ pub async fn recover<'a>(
         recovery.list_latest().await?;
 
         files.retain(|found| found.stat.size > 0 && recovery.may_have_objects(found));
-        recovery.find_all(disk, &files, Relation::Own).await?;
+        recovery
+            .find_all(disk, &held, &files, Relation::Own)
+            .await?;
         recovery.sort().await?;
-        recovery.find_all(disk, &files, Relation::Copy).await?;
+        recovery
+            .find_all(disk, &held, &files, Relation::Copy)
+            .await?;
         if files.is_empty() {
             break;
         }
@@ -235,15 +248,21 @@ impl<R: Reader> Recovery<'_, R> {
         Ok(())
     }
 
-    async fn find_all(
+    async fn find_all<D: Disk>(
         &mut self,
-        disk: &impl Disk,
+        disk: &D,
+        held: &HeldFiles<'_, D>,
         files: &[Found],
         relation: Relation,
     ) -> Result<(), Failure> {
         for found in files {
+            let held_view = || {
+                Some(vec![Source::File(Arc::clone(
+                    &held.get(&found.stat.inode)?.file,
+                ))])
+            };
             if !self.decided_inodes.contains(&found.stat.inode)
-                && let Some(views) = open(disk, found)
+                && let Some(views) = open(disk, found).or_else(held_view)
                 && (self.find(found, &views, relation).await? || relation == Relation::Copy)
             {
                 self.decided_inodes.insert(found.stat.inode);

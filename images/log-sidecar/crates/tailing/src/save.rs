@@ -20,7 +20,7 @@ use crate::period::{self, Period, Run, Timestamps, Unsaved};
 use crate::prefix::Prefix;
 use crate::seal::{self, Layout};
 use crate::store::{Failure, Store, Stored};
-use crate::timeline::{self, NewSpanReader, Span, Timeline};
+use crate::timeline::{self, Span, SpanReaders, Timelines};
 
 /// If at most this many bytes are saved, they are compared with the file before each upload. So a small file
 /// that was rewritten is noticed at once, even if its new content is longer.
@@ -86,7 +86,7 @@ pub struct Saver<'a, S> {
     /// If set, the times in the lines choose the directory, and not the time of the upload.
     pub timestamps: Option<&'a dyn Timestamps>,
     /// Finds the times of the lines for the labels. Without it, they are unknown.
-    pub span_reader: Option<NewSpanReader>,
+    pub span_reader: Option<&'a dyn SpanReaders>,
     /// Reads, redacts and compresses lines.
     pub encoder: Encoder<'a>,
     /// Called after each failed request, with the number of earlier failures. The callback waits, and returns
@@ -256,8 +256,8 @@ impl<S: Store> Saver<'_, S> {
         let saved_content = part.generation.content.clone();
         let redaction = self.encoder.redaction;
         // A line that two objects share counts for the second one.
-        let mut span_reader = self.span_reader.and_then(|new| {
-            let mut reader = new(part.modified_at);
+        let mut span_reader = self.span_reader.and_then(|readers| {
+            let mut reader = readers.reader((&part.generation).into(), part.modified_at);
             reader.read(&timeline::begun_line(&part.source, range.from)?);
             Some(reader)
         });
@@ -320,7 +320,13 @@ impl<S: Store> Saver<'_, S> {
             chain: generation
                 .chain
                 .chained(content.sha256, generation.saved, content.end),
-            timeline: Timeline::extended(generation.timeline, generation.objects, span),
+            timeline: Timelines::extended(
+                generation.timeline,
+                generation.objects,
+                self.span_reader
+                    .and_then(|it| it.format((&generation).into())),
+                span,
+            ),
             saved_at: read_at,
             modified_at: part.modified_at,
             split: content.split,

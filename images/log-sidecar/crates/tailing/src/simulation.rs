@@ -270,8 +270,16 @@ fn recover(world: &Arc<World>, tail: &mut Tail<SimDisk>, known: &KnownFiles, raw
         timestamps: None,
     };
     world.set_saving(true);
+    let held = tail.held_files(now(world));
     let recovered = (0..1_000).find_map(|_| {
-        let mut request = pin!(recovery::recover(&store, &disk, encoding, known, &|_| None));
+        let mut request = pin!(recovery::recover(
+            &store,
+            &disk,
+            &held,
+            encoding,
+            known,
+            &|_| None
+        ));
         std::iter::repeat_with(|| request.as_mut().now_or_never())
             .flatten()
             .next()?

@@ -17,8 +17,27 @@ const BEGUN_LINE_BYTES_MAX: u64 = 64 * 1024;
 /// Wall-clock time in whole seconds.
 pub type WallSeconds = Time<Wall, 1>;
 
-/// Returns a reader for one object of a file that was last written to at this time.
-pub type NewSpanReader = fn(WallNs) -> Box<dyn SpanReader>;
+/// Identifies a timestamp format that the user has described.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct FormatId(pub u32);
+
+/// The names by which both the writer and the reader of an object find the settings of its log.
+#[derive(Clone, Copy)]
+pub struct LogName<'a> {
+    /// Name of the stream.
+    pub stream: &'a str,
+    /// Name of the first file, with the escapes that a key has.
+    pub file: &'a str,
+}
+
+/// Knows how the timestamps of each log are read.
+pub trait SpanReaders: Sync {
+    /// `None` if the timestamps of this log are detected.
+    fn format(&self, log: LogName<'_>) -> Option<FormatId>;
+
+    /// Returns a reader for one object of a log that was last written to at this time.
+    fn reader(&self, log: LogName<'_>, modified_at: WallNs) -> Box<dyn SpanReader>;
+}
 
 /// Finds the [`Span`] of an object while it is compressed.
 pub trait SpanReader {
@@ -53,6 +72,16 @@ pub struct Timeline {
     /// The sum of the seconds by which a bound went back from one object to the next.
     #[serde(rename = "back_s")]
     seconds_back: u64,
+}
+
+/// The timelines in a label. A timeline holds only for the format with which its lines were read.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Timelines {
+    /// Older versions read only this one, so objects with a described format are unknown in it.
+    #[serde(flatten)]
+    detected: Timeline,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    described: Option<(FormatId, Timeline)>,
 }
 
 /// The first part of the line that continues at `offset`, which is empty between two lines. `None` if it is unknown.
@@ -96,12 +125,48 @@ impl Span {
     }
 }
 
+// === impl Timelines ===
+
+impl Timelines {
+    /// Adds an object whose `span` was read with `format`.
+    pub(crate) fn extended(
+        before: Option<Self>,
+        objects: u32,
+        format: Option<FormatId>,
+        span: Option<Span>,
+    ) -> Option<Self> {
+        let extend =
+            |format, span| Timeline::extended(before.and_then(|it| it.of(format)), objects, span);
+        Some(match format {
+            None => Self {
+                detected: extend(None, span)?,
+                described: None,
+            },
+            Some(id) => Self {
+                detected: extend(None, Some(Span::UNKNOWN))?,
+                described: Some((id, extend(format, span)?)),
+            },
+        })
+    }
+
+    /// The timeline for a reader with this format.
+    #[must_use]
+    pub fn of(self, format: Option<FormatId>) -> Option<Timeline> {
+        let Some(wanted) = format else {
+            return Some(self.detected);
+        };
+        self.described
+            .filter(|(id, _)| *id == wanted)
+            .map(|(_, timeline)| timeline)
+    }
+}
+
 // === impl Timeline ===
 
 impl Timeline {
     /// Adds an object to the timeline of the `objects` before it. Older versions recorded none, and drop it after a
     /// rollback. Returns `None` if the sum overflows.
-    pub(crate) fn extended(before: Option<Self>, objects: u32, span: Option<Span>) -> Option<Self> {
+    fn extended(before: Option<Self>, objects: u32, span: Option<Span>) -> Option<Self> {
         let before = match before {
             _ if objects == 0 => Self::default(),
             Some(before) => before,

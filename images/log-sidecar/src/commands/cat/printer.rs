@@ -5,13 +5,13 @@ use std::io::{self, Write};
 use anyhow::Result;
 use jiff::Timestamp;
 use memchr::memchr;
-use tailing::generation::Origin;
 
 use super::Notes;
 use super::grep::Grep;
 use super::output::LineOutput;
-use crate::commands::read::{Part, stored};
+use crate::commands::read::Part;
 use crate::commands::request::Request;
+use crate::commands::window::PlannedFile;
 use crate::container::{Entry, Output};
 use crate::owner::Owner;
 use crate::times::{LineTimes, TimeFormat};
@@ -50,6 +50,7 @@ pub(in crate::commands) struct Printer<'a, W> {
 /// Properties of the current file that the user may need a note about.
 #[derive(Default)]
 struct FileFindings {
+    is_zone_described: bool,
     has_parts_with_times: bool,
     has_parts_without_times: bool,
     /// Whether `--only` was given and some lines do not name their output.
@@ -72,14 +73,13 @@ struct Message {
 
 impl<'a, W: Write> Printer<'a, W> {
     pub(in crate::commands) fn new(out: W, request: &'a Request<'a>) -> Self {
-        let times = request.line_times();
         Self {
             out: LineOutput::new(out, request),
-            grep: Grep::new(request),
+            grep: Grep::new(request, None),
             request,
             file: <(String, String)>::default(),
             owner: Owner::new(),
-            times: times.map(|format| LineTimes::new(format, request.zone.clone())),
+            times: None,
             is_part_wanted: None,
             is_uploaded_in_time: false,
             line: Vec::new(),
@@ -97,7 +97,7 @@ impl<'a, W: Write> Printer<'a, W> {
         if findings.has_parts_without_times && (is_auto || !findings.has_parts_with_times) {
             notes.without_times.push(file.to_owned());
         }
-        if self.times.as_ref().is_some_and(LineTimes::lacks_zone) {
+        if self.times.as_ref().is_some_and(LineTimes::lacks_zone) && !findings.is_zone_described {
             notes.without_zone.push(file.to_owned());
         }
         if findings.has_late_lines {
@@ -109,22 +109,26 @@ impl<'a, W: Write> Printer<'a, W> {
     }
 
     /// Ends the output of the previous file, and resets the state for the next one.
-    pub(in crate::commands) fn begin_file(&mut self, origin: &Origin) -> io::Result<()> {
-        let file = (origin.stream.clone(), origin.name.clone());
+    pub(in crate::commands) fn begin_file(&mut self, log: &PlannedFile<'a>) -> io::Result<()> {
+        let file = (log.origin.stream.clone(), log.origin.name.clone());
         // When a runtime rotates its log, the parts of a line may be in two files of the same name.
         if self.file != file {
             self.end_messages()?;
         }
-        self.grep.interrupt();
+        self.grep = Grep::new(self.request, log.description.format.as_ref());
 
         // The last line of the file before may have no line break.
         self.out.end_line()?;
         self.file = file;
-        if let Some(times) = &mut self.times {
-            times.begin_file();
-        }
-
-        self.findings = FileFindings::default();
+        self.times = self
+            .request
+            .line_times()
+            .map(|format| LineTimes::described(format, &self.request.zone, log.description));
+        self.findings = FileFindings {
+            has_parts_without_times: log.has_unjudged_lines,
+            is_zone_described: log.description.zone.is_some(),
+            ..FileFindings::default()
+        };
         Ok(())
     }
 
@@ -147,7 +151,7 @@ impl<'a, W: Write> Printer<'a, W> {
             self.grep.interrupt();
         }
         self.end = part.end();
-        self.uploaded = stored(part.object);
+        self.uploaded = part.uploaded();
 
         // The replicas of a pod have files of the same stream and name.
         if self.owner != *owner {
@@ -162,7 +166,7 @@ impl<'a, W: Write> Printer<'a, W> {
         let has_times = times.begin_part(part.content()?, part.written())?;
         let is_auto = self.request.times == Some(TimeFormat::Auto);
         let is_judged_by_upload = !has_times && is_auto;
-        let is_uploaded_in_time = self.request.contains(stored(part.object));
+        let is_uploaded_in_time = self.request.contains(self.uploaded);
         self.is_part_wanted = is_judged_by_upload.then_some(is_uploaded_in_time);
         self.is_uploaded_in_time = is_auto && is_uploaded_in_time;
         self.findings.has_parts_with_times |= has_times;
@@ -199,7 +203,7 @@ impl<'a, W: Write> Printer<'a, W> {
             let is_wanted = self.request.output.is_none();
             self.findings.has_lines_without_output |= !is_wanted;
             if is_in_time && is_wanted {
-                self.grep.line(line, time, &mut self.out)?;
+                self.grep.line(line, time, None, &mut self.out)?;
             }
             return Ok(());
         };
@@ -246,7 +250,8 @@ impl<'a, W: Write> Printer<'a, W> {
             return Ok(());
         }
         message.text.push(b'\n');
-        self.grep.line(&message.text, message.time, &mut self.out)
+        self.grep
+            .line(&message.text, message.time, Some(output), &mut self.out)
     }
 
     /// Whether content is printed without looking at its lines.

@@ -1,13 +1,14 @@
 //! Searches the timelines in a generation's labels for the objects that may have lines of a window.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use futures_util::{StreamExt, stream};
+use jiff::{SignedDuration, Timestamp};
 use tailing::archive::{Object, REQUESTS, Saved};
 use tailing::store::Reader;
-use tailing::timeline::{Span, Timeline};
+use tailing::timeline::{FormatId, Span, SpanReaders, Timeline, WallSeconds};
 
-use super::ZONE_DIFFERENCE_MAX;
+use super::{ZONE_DIFFERENCE_MAX, shifted};
 use crate::commands::request::Request;
 use crate::times::whole_seconds;
 
@@ -25,6 +26,13 @@ pub(super) enum Times {
     Absent,
 }
 
+/// The window as the labels of one log would record it.
+struct Window {
+    format: Option<FormatId>,
+    /// For timestamps with a zone, and for those without one, which were read as UTC.
+    ranges: [RangeInclusive<WallSeconds>; 2],
+}
+
 /// Consecutive objects, with the timelines before the first and after the last one.
 struct Run {
     objects: Range<usize>,
@@ -39,21 +47,22 @@ pub(super) async fn classify(
     saved: &Saved,
     first: usize,
 ) -> Vec<Times> {
+    let window = Window::new(request, saved);
     let objects = &saved.objects[first..];
     let mut times = vec![Times::Near; objects.len()];
     let mut runs = vec![Run {
         objects: 0..objects.partition_point(|object| object.start < saved.seal.end),
         before: Timeline::default(),
-        after: saved.seal.timeline,
+        after: timeline(request, saved),
     }];
     while !runs.is_empty() {
         runs.retain(|run| {
-            let verdict = run.verdict(request);
+            let verdict = run.verdict(&window);
             times[run.objects.clone()].fill(verdict.unwrap_or(Times::Near));
             verdict.is_none()
         });
         runs = stream::iter(runs)
-            .map(|run| run.halves(store, objects))
+            .map(|run| run.halves(store, objects, window.format))
             .buffered(REQUESTS)
             .flat_map(stream::iter)
             .collect()
@@ -62,11 +71,66 @@ pub(super) async fn classify(
     times
 }
 
+/// The timeline of a generation, unless it was recorded with another format.
+pub(super) fn timeline(request: &Request<'_>, saved: &Saved) -> Option<Timeline> {
+    saved
+        .seal
+        .timeline?
+        .of(request.descriptions.format((&saved.seal.origin).into()))
+}
+
+/// Whether the seal of a generation proves that no timestamp is in the window.
+pub(super) fn excludes(request: &Request<'_>, saved: &Saved) -> bool {
+    let whole = Run {
+        objects: 0..saved.objects.len(),
+        before: Timeline::default(),
+        after: timeline(request, saved),
+    };
+    matches!(
+        whole.verdict(&Window::new(request, saved)),
+        Some(Times::Outside | Times::Absent)
+    )
+}
+
+// === impl Window ===
+
+impl Window {
+    fn new(request: &Request<'_>, saved: &Saved) -> Self {
+        let log = (&saved.seal.origin).into();
+        let zone = request
+            .descriptions
+            .of(log)
+            .zone
+            .as_ref()
+            .or(request.is_zone_named.then_some(&request.zone));
+        // The earliest and the latest time that a clock may show. Summer time may begin or end nearby.
+        let clocks = |time: Timestamp| {
+            let mut clocks = [-1, 1].map(|sign| {
+                let offset = zone.map_or(ZONE_DIFFERENCE_MAX * sign, |zone| {
+                    let nearby = shifted(time, SignedDuration::from_hours(3) * sign);
+                    SignedDuration::from_secs(zone.to_offset(nearby).seconds().into())
+                });
+                whole_seconds(shifted(time, offset))
+            });
+            clocks.sort();
+            clocks
+        };
+        let Request { since, until, .. } = *request;
+        Self {
+            format: request.descriptions.format(log),
+            ranges: [
+                whole_seconds(since)..=whole_seconds(until),
+                clocks(since)[0]..=clocks(until)[1],
+            ],
+        }
+    }
+}
+
 // === impl Run ===
 
 impl Run {
     /// Returns `None` if the run must be divided.
-    fn verdict(&self, request: &Request<'_>) -> Option<Times> {
+    fn verdict(&self, window: &Window) -> Option<Times> {
         let Some(after) = &self.after else {
             return Some(Times::Near);
         };
@@ -78,26 +142,40 @@ impl Run {
         else {
             return Some(Times::Absent);
         };
-        let margin = ZONE_DIFFERENCE_MAX.unsigned_abs() * u32::from(lacks_zone);
-        let since = whole_seconds(request.since) - margin;
-        let until = whole_seconds(request.until) + margin;
-        if latest < since || until < earliest {
+        let ranges = if lacks_zone {
+            &window.ranges[..]
+        } else {
+            &window.ranges[..1]
+        };
+        if ranges
+            .iter()
+            .all(|it| latest < *it.start() || *it.end() < earliest)
+        {
             return Some(Times::Outside);
         }
-        let is_within = since <= earliest && latest <= until;
+        let is_within = ranges
+            .iter()
+            .any(|it| it.contains(&earliest) && it.contains(&latest));
         // Reading every other label of a log whose objects are all unknown would only add requests.
         let is_hopeless = after.ends_unknown() && self.before.ends_unknown();
         (is_within || is_hopeless || self.objects.len() < DIVIDED_OBJECTS_MIN)
             .then_some(Times::Near)
     }
 
-    async fn halves(self, store: &impl Reader, objects: &[Object]) -> [Self; 2] {
+    async fn halves(
+        self,
+        store: &impl Reader,
+        objects: &[Object],
+        format: Option<FormatId>,
+    ) -> [Self; 2] {
         let Range { start, end } = self.objects;
         let middle = start.midpoint(end);
         let listed = &objects[middle - 1].listed;
         // A label that cannot be read proves nothing. The download reports the failure.
         let timeline = match store.label(&listed.key, listed.bytes).await {
-            Ok(Some(label)) if label.is_at(&listed.key) => label.timeline,
+            Ok(Some(label)) if label.is_at(&listed.key) => {
+                label.timeline.and_then(|it| it.of(format))
+            }
             _ => None,
         };
         [

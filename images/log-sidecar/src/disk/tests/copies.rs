@@ -4,6 +4,7 @@ use std::fs;
 use std::io::Write;
 
 use tailing::tail::Incident;
+use testing::file_system::{self, Property};
 
 use super::volume::Volume;
 
@@ -11,9 +12,6 @@ const TEXT: &str = "started\n";
 
 #[test]
 fn logs_with_similar_names_and_the_same_lines_are_all_saved() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for name in ["app-error.log", "app-2.log", "app.log.stderr", "myapp.log"] {
         for is_first_deleted in [false, true] {
             let mut volume = Volume::new("*.log*", "");
@@ -33,9 +31,6 @@ fn logs_with_similar_names_and_the_same_lines_are_all_saved() {
 
 #[test]
 fn rotated_logs_with_the_lines_of_the_current_one_are_saved() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut renamed = Volume::new("*.log*", "");
     renamed.append("app.log", TEXT);
     renamed.rename("app.log", "app.log.1");
@@ -55,9 +50,6 @@ fn rotated_logs_with_the_lines_of_the_current_one_are_saved() {
 
 #[test]
 fn a_copy_whose_original_is_emptied_is_left_out() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for name in ["app.log.1", "app-2026-01-31.log", "app.log.old"] {
         let mut volume = Volume::new("*.log*", "");
         volume.append("app.log", TEXT);
@@ -72,9 +64,6 @@ fn a_copy_whose_original_is_emptied_is_left_out() {
 
 #[test]
 fn a_copy_that_overwrites_the_previous_copy_is_left_out() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for pattern in ["*.log*", "*.log"] {
         for copy in ["app.log.1", "app.log.old"] {
             for is_stopped in [false, true] {
@@ -102,9 +91,6 @@ fn a_copy_that_overwrites_the_previous_copy_is_left_out() {
 
 #[test]
 fn a_copy_from_before_the_first_start_may_be_overwritten() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = Volume::new("*.log*", "");
     volume.append("app.log.old", "first\n");
     volume.append("app.log", "second\n");
@@ -117,7 +103,7 @@ fn a_copy_from_before_the_first_start_may_be_overwritten() {
 
 #[test]
 fn a_copy_with_the_lines_of_the_previous_copy_is_saved_once() {
-    if Volume::is_unsupported() {
+    if file_system::lacks(Property::BirthTimes) {
         return;
     }
     for is_original_seen in [false, true] {
@@ -137,9 +123,6 @@ fn a_copy_with_the_lines_of_the_previous_copy_is_saved_once() {
 
 #[test]
 fn new_lines_in_a_rotated_file_that_was_emptied_are_saved() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for pattern in ["*.log*", "*.log"] {
         let mut volume = Volume::new(pattern, "");
         volume.append("app.log", "first\n");
@@ -156,7 +139,7 @@ fn new_lines_in_a_rotated_file_that_was_emptied_are_saved() {
 
 #[test]
 fn a_log_that_is_created_again_between_two_starts_is_saved_again() {
-    if Volume::is_unsupported() {
+    if file_system::lacks(Property::BirthTimes) {
         return;
     }
     for name in ["backup.log", "backup-2.log", "backup.log.2"] {
@@ -173,9 +156,6 @@ fn a_log_that_is_created_again_between_two_starts_is_saved_again() {
 
 #[test]
 fn a_numbered_file_beside_its_unchanged_original_is_a_copy_only_if_it_is_long() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for (line_count, saved_count) in [(1, 2), (200, 200)] {
         let mut volume = Volume::new("*.log*", "");
         volume.append("app.log", &TEXT.repeat(line_count));
@@ -188,9 +168,6 @@ fn a_numbered_file_beside_its_unchanged_original_is_a_copy_only_if_it_is_long() 
 
 #[test]
 fn the_log_of_another_program_is_saved_although_an_equal_log_is_emptied() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = Volume::new("*.log*", "");
     volume.append("app.log", TEXT);
     volume.run(3);
@@ -203,9 +180,6 @@ fn the_log_of_another_program_is_saved_although_an_equal_log_is_emptied() {
 
 #[test]
 fn an_archive_with_an_unrelated_name_is_a_copy_only_if_it_is_long() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let cases = [
         ("web.log.zst", 1, 2),
         ("db2.log.zst", 1, 2),
@@ -231,9 +205,6 @@ fn an_archive_with_an_unrelated_name_is_a_copy_only_if_it_is_long() {
 
 #[test]
 fn a_file_that_repeats_a_known_log_is_counted() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = Volume::new("*.log*", "");
     volume.append("app.log", TEXT);
     volume.append("other.log", "other lines\n");
@@ -256,9 +227,6 @@ fn a_file_that_repeats_a_known_log_is_counted() {
 
 #[test]
 fn a_new_device_number_repeats_nothing() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = Volume::new("*.log*", "");
     volume.append("app.log", TEXT);
     volume.run(3);
@@ -271,9 +239,6 @@ fn a_new_device_number_repeats_nothing() {
 
 #[test]
 fn a_hole_after_copytruncate_is_not_saved() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = Volume::new("*.log*", "");
     let mut application = fs::File::create(volume.path("app.log")).unwrap();
     let lines = [0, 1, 2].map(|round| format!("a line that was written in round {round}"));
@@ -291,9 +256,6 @@ fn a_hole_after_copytruncate_is_not_saved() {
 
 #[test]
 fn a_file_that_comes_and_goes_between_two_searches_is_counted() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = Volume::new("*.log*", "");
     volume.run(1);
     volume.append("app.log", "kept\n");

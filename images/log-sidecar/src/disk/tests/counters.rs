@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use tailing::tail::Incident;
+use testing::file_system::{self, Property};
 
 use super::volume::Volume;
 
@@ -14,9 +15,6 @@ fn lines(numbers: Range<u32>) -> String {
 
 #[test]
 fn lines_of_a_forgotten_log_are_counted_in_any_stream_and_position() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for (name, text, count) in [
         ("other.log", lines(0..200), 1),
         ("web.log", lines(0..200), 1),
@@ -42,7 +40,7 @@ fn lines_of_a_forgotten_log_are_counted_in_any_stream_and_position() {
 
 #[test]
 fn closing_a_rotated_log_is_counted_only_if_its_writer_has_stayed() {
-    if Volume::is_unsupported() {
+    if file_system::lacks(Property::Unlinking) {
         return;
     }
     for has_stayed in [false, true] {
@@ -64,9 +62,6 @@ fn closing_a_rotated_log_is_counted_only_if_its_writer_has_stayed() {
 
 #[test]
 fn a_file_that_is_moved_away_unopened_is_missed_only_if_it_had_lines() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for (texts, count) in [(&[""][..], 0), (&["lost\n"], 1), (&["lost\n", ""], 1)] {
         let mut volume = Volume::new("*.log", "");
         volume.run(1);
@@ -77,4 +72,17 @@ fn a_file_that_is_moved_away_unopened_is_missed_only_if_it_had_lines() {
         volume.run(1);
         assert_eq!(volume.count(Incident::Missed), count, "{texts:?}");
     }
+}
+
+#[test]
+fn a_recurring_stack_trace_is_no_duplicate() {
+    let trace = "\tat shop.Orders.book(Orders.java:4)\n".repeat(60);
+    let mut volume = Volume::new("*.log*", "");
+    for number in 0..3 {
+        volume.append("app.log", &(lines(number..number + 1) + &trace));
+        volume.run(15);
+        volume.rename("app.log", &format!("app.log.{number}"));
+    }
+    assert_eq!(volume.saved().len(), 3 * 61);
+    assert_eq!(volume.count(Incident::SavedAgain), 0);
 }

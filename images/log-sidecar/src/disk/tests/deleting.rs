@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use tailing::tail::Incident;
+use testing::file_system::{self, Property};
 
 use super::volume::Volume;
 
@@ -10,9 +11,6 @@ const DELETE: &str = "delete-after: 2s";
 
 #[test]
 fn open_logs_stay_whatever_their_names_suggest() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for [quiet, other] in [
         ["worker-1.log", "worker-2.log"],
         ["app-2026-01-30.log", "app-2026-01-31.log"],
@@ -35,9 +33,6 @@ fn open_logs_stay_whatever_their_names_suggest() {
 
 #[test]
 fn a_log_of_a_series_is_deleted_after_it_was_closed_even_after_a_restart() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = Volume::new("*.log", "delete-after: 7d");
     volume.run(1);
     let first_day = volume.open("app-01.log", "first\n");
@@ -57,9 +52,6 @@ fn a_log_of_a_series_is_deleted_after_it_was_closed_even_after_a_restart() {
 
 #[test]
 fn a_renamed_log_is_deleted_and_closed_without_waiting_for_cut_idle() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for pattern in ["*.log*", "*.log"] {
         let mut volume = Volume::new(pattern, DELETE);
         volume.append("app.log", "old\n");
@@ -75,9 +67,6 @@ fn a_renamed_log_is_deleted_and_closed_without_waiting_for_cut_idle() {
 
 #[test]
 fn a_log_that_was_renamed_before_the_first_start_is_deleted() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = Volume::new("*.log*", DELETE);
     volume.append("app.log", "old\n");
     volume.rename("app.log", "app.log.1");
@@ -88,9 +77,6 @@ fn a_log_that_was_renamed_before_the_first_start_is_deleted() {
 
 #[test]
 fn a_renamed_log_stays_until_its_writer_has_moved_on() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = Volume::new("*.log*", DELETE);
     volume.run(1);
     let mut slow_worker = volume.open("app.log", "1\n");
@@ -109,9 +95,6 @@ fn a_renamed_log_stays_until_its_writer_has_moved_on() {
 
 #[test]
 fn lines_that_come_long_after_a_deletion_are_saved() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for first_text in ["early\n", ""] {
         for is_opened_before_start in [true, false] {
             let mut volume = Volume::new("*.log*", "");
@@ -147,9 +130,6 @@ fn lines_that_come_long_after_a_deletion_are_saved() {
 
 #[test]
 fn a_deleted_file_without_a_known_writer_is_held_for_a_day_within_max_pinned() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for (settings, held_bytes) in [("", 7), ("max-pinned: 3", 0)] {
         let mut volume = Volume::new("*.log", settings);
         volume.append("app.log", "a line\n");
@@ -166,9 +146,6 @@ fn a_deleted_file_without_a_known_writer_is_held_for_a_day_within_max_pinned() {
 
 #[test]
 fn a_log_stays_when_one_of_its_writers_from_before_the_start_ends() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = Volume::new("*.log", DELETE);
     let _worker = volume.open("worker-1.log", "first\n");
     let helper = volume.open("worker-1.log", "");
@@ -181,9 +158,6 @@ fn a_log_stays_when_one_of_its_writers_from_before_the_start_ends() {
 
 #[test]
 fn a_log_that_is_opened_again_between_two_starts_stays() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = Volume::new("*.log", "delete-after: 15s");
     volume.run(1);
     volume.append("worker-1.log", "first\n");
@@ -197,9 +171,6 @@ fn a_log_that_is_opened_again_between_two_starts_stays() {
 
 #[test]
 fn an_open_compressed_log_stays() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = Volume::new("*.log*", DELETE);
     volume.run(1);
     let worker = volume.open_compressed("worker-1.log.zst", "first\n");
@@ -217,9 +188,6 @@ fn an_open_compressed_log_stays() {
 /// The kernel reports the two openings as one, so the log seems to be closed.
 #[test]
 fn late_lines_of_an_uncounted_writer_are_saved() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for (settings, quiet_seconds) in [(DELETE, 700), ("", 60)] {
         let mut volume = Volume::new("*.log", settings);
         volume.run(1);
@@ -250,7 +218,7 @@ fn late_lines_of_an_uncounted_writer_are_saved() {
 
 #[test]
 fn a_deleted_log_with_a_successor_is_closed_within_a_minute() {
-    if Volume::is_unsupported() {
+    if file_system::lacks(Property::Unlinking) {
         return;
     }
     for [old, new] in [

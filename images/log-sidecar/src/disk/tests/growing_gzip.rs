@@ -15,9 +15,6 @@ fn member(lines: &[String]) -> Vec<u8> {
 
 #[test]
 fn each_member_is_saved_once_without_waiting_for_silence() {
-    if Volume::is_unsupported() {
-        return;
-    }
     const MEMBER_LINES: usize = 500;
     let lines: Vec<_> = (0..10 * MEMBER_LINES)
         .map(|number| format!("{number:0100}"))

@@ -8,14 +8,11 @@ use super::volume::Volume;
 
 fn add_old(volume: &Volume, name: &str, text: &str) {
     let written = SystemTime::now() - Duration::from_hours(30 * 24);
-    volume.open(name, text).set_modified(written).unwrap();
+    testing::file_system::set_written_at(&volume.open(name, text), written);
 }
 
 #[test]
 fn an_old_file_is_neither_saved_nor_deleted_until_it_grows() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = Volume::new("*.log*", "ignore-older: 7d\ndelete-after: 2s");
     volume.run(1);
     add_old(&volume, "app.log.3", "oldest\n");
@@ -42,9 +39,6 @@ fn an_old_file_is_neither_saved_nor_deleted_until_it_grows() {
 
 #[test]
 fn a_partly_saved_log_is_completed_however_old_it_is() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let changes: [fn(&mut Volume); 4] = [
         |_| {},
         |volume| volume.rename("app.log", "app.log.1"),

@@ -15,9 +15,6 @@ fn with_placeholder() -> Volume {
 
 #[test]
 fn an_archive_stays_in_the_stream_of_its_log() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for archive in [
         "web-2026-01-31-1.log.zst",
         "web.2026-01-31.0.log.zst",
@@ -49,9 +46,6 @@ fn an_archive_stays_in_the_stream_of_its_log() {
 
 #[test]
 fn a_numbered_service_keeps_its_stream_and_a_dated_file_joins_its_log() {
-    if Volume::is_unsupported() {
-        return;
-    }
     let mut volume = with_placeholder();
     volume.append("web-2026-01-31.log", "earlier\n");
     volume.append("web.log", "first\n");
@@ -66,9 +60,6 @@ fn a_numbered_service_keeps_its_stream_and_a_dated_file_joins_its_log() {
 
 #[test]
 fn a_changed_stream_gets_the_new_lines_after_a_restart_or_a_reload() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for is_stopped in [true, false] {
         let mut volume = Volume::new("*.log*", "");
         volume.append("app.log", "1\n");
@@ -88,9 +79,6 @@ fn a_changed_stream_gets_the_new_lines_after_a_restart_or_a_reload() {
 
 #[test]
 fn rotation_during_a_change_of_the_stream_repeats_nothing() {
-    if Volume::is_unsupported() {
-        return;
-    }
     for is_compressed in [true, false] {
         let mut volume = Volume::new("*.log*", "");
         volume.append("app.log", "1\n");

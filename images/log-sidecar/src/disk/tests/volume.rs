@@ -15,7 +15,6 @@ use tailing::save::Saver;
 use tailing::seal::Layout;
 use tailing::tail::{Incident, Lag, Now, Tail};
 use tempfile::TempDir;
-use testing::file_system::{self, Property};
 use timestamps::MonotonicMs;
 
 use super::objects::Objects;
@@ -44,11 +43,6 @@ struct Process {
 }
 
 impl Volume {
-    /// Whether the file system cannot show which files are new or deleted. The running test is then skipped.
-    pub(super) fn is_unsupported() -> bool {
-        file_system::lacks(Property::BirthTimes) || file_system::lacks(Property::Unlinking)
-    }
-
     /// Creates an empty directory. `settings` are further lines of the configuration.
     pub(super) fn new(pattern: &str, settings: &str) -> Self {
         Self::with_config(pattern, &format!("cut: {{age: 1s}}\n{settings}"))
@@ -184,7 +178,7 @@ impl Volume {
         let now = self.now();
         let redaction = Redaction::default();
         let mut saver = Saver {
-            span_reader: Some(crate::times::span_reader),
+            span_reader: Some(&crate::times::Descriptions::default()),
             store: &self.store,
             journal: &process.journal,
             compression: Compression::Zstd,
@@ -248,6 +242,8 @@ impl Volume {
         let sorted: BTreeSet<String> = fs::read_dir(self.path(""))
             .unwrap()
             .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+            // FUSE and NFS give such names to deleted files that are still open.
+            .filter(|name| !name.starts_with(".fuse_hidden") && !name.starts_with(".nfs"))
             .collect();
         sorted.into_iter().collect()
     }

@@ -47,7 +47,10 @@ fn line(format: &str, milliseconds: i64) -> String {
 }
 
 fn span(text: &str, piece_bytes: usize) -> Option<Span> {
-    let mut reader = span_reader(WallNs::new(WRITTEN.as_nanosecond().try_into().unwrap()));
+    let mut reader = span_reader(
+        None,
+        WallNs::new(WRITTEN.as_nanosecond().try_into().unwrap()),
+    );
     for piece in text.as_bytes().chunks(piece_bytes) {
         reader.read(piece);
     }

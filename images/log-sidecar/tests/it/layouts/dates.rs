@@ -58,8 +58,7 @@ fn a_log_without_timestamps_lands_in_the_day_of_its_last_write() {
     let rig = rig("{date}", "");
     rig.write("app.log", "no time\n");
     let file = File::open(rig.logs().join("app.log")).unwrap();
-    file.set_modified(UNIX_EPOCH + Duration::from_secs(1_700_000_000))
-        .unwrap();
+    testing::file_system::set_written_at(&file, UNIX_EPOCH + Duration::from_secs(1_700_000_000));
     rig.drain();
     assert_dirs(&rig, &[("2023-11-14", "no time\n")]);
 }

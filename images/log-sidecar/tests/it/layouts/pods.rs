@@ -13,7 +13,7 @@ fn each_pod_saves_only_the_new_lines_into_its_own_dir() {
             let mut expected = BTreeMap::new();
             for number in 0..3 {
                 let pod = format!("web-{number}");
-                let text = lines(number * 10..number * 10 + 10);
+                let text = lines(number * 50..number * 50 + 50);
                 rig = rig.with_variable("POD_NAME", &pod);
                 rig.write("app.log", &text);
                 rig.drain();
@@ -24,7 +24,7 @@ fn each_pod_saves_only_the_new_lines_into_its_own_dir() {
             }
 
             assert_eq!(rig.text_by_prefix(), expected, "{dir} {keeps_journal}");
-            assert_eq!(rig.text(), lines(0..30));
+            assert_eq!(rig.text(), lines(0..150));
             assert_eq!(rig.verify(&["--deep"]).code, 0);
         }
     }

@@ -33,6 +33,8 @@ pub(super) struct Bucket {
     pub(super) is_write_only: bool,
     /// Whether the next object is stored, but its upload is reported as failed.
     pub(super) loses_response: bool,
+    /// Whether an existing object is reported as Azure does it for credentials that may only create.
+    pub(super) forbids_overwrites: bool,
     pub(super) counts: Counts,
     /// The directories of the old generations, by their last keys.
     old_dirs: BTreeMap<String, String>,
@@ -101,6 +103,9 @@ impl Bucket {
         let (path, query) = request.path.split_once('?').unwrap_or((&request.path, ""));
         let key = decoded(path.strip_prefix("/bucket/").unwrap_or_default());
         match request.method.as_str() {
+            "PUT" if self.forbids_overwrites && self.objects.contains_key(&key) => {
+                self.refuse(client, "UnauthorizedBlobOverwrite")
+            }
             "PUT" => {
                 let status = self.put(key, request);
                 respond(client, status, HEADERS, "")

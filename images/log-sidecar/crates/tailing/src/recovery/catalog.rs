@@ -150,10 +150,6 @@ impl Catalog {
             .filter_map(|name| name.parse::<GenerationId>().ok())
         {
             let is_own = dir.owner == Owner::ThisPod;
-            // Without a time of birth, an inode number does not identify the volume that the file is on.
-            if matches!(dir.owner, Owner::Pod(_)) && id.born_at == WallNs::ZERO {
-                continue;
-            }
             let key = (self.stream.clone(), id, format!("{}/{id}", dir.path));
             if is_own || !self.generations.contains_key(&key) {
                 self.generations.insert(key, dir.clone());
@@ -196,6 +192,16 @@ impl Catalog {
         self.generations
             .get(key)
             .map_or(Hour::UNKNOWN, |dir| dir.hour)
+    }
+
+    /// Whether only content can show that a generation is from this volume. Without a time of birth, a file of another
+    /// pod may have the same inode number.
+    pub(super) fn may_be_foreign(&self, key: &GenerationKey) -> bool {
+        key.1.born_at == WallNs::ZERO
+            && self
+                .generations
+                .get(key)
+                .is_some_and(|dir| matches!(dir.owner, Owner::Pod(_)))
     }
 
     /// The other pods that have saved one of these files, and therefore had this volume.

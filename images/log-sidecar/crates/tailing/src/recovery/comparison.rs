@@ -100,7 +100,7 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
     }
 
     async fn list(&self, key: &GenerationKey) -> Result<Objects, Failure> {
-        let mut listed = archive::list(self.store, &key.2, None).await?;
+        let mut listed = archive::list(self.store, &key.2).await?;
         Ok(listed.remove(key).unwrap_or_default())
     }
 

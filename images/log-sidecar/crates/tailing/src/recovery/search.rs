@@ -13,11 +13,12 @@ use super::template::Hour;
 use super::{NUMBERED, OLDER_DIRS, file_id, same_content};
 use crate::archive::GenerationKey;
 use crate::disk::{File, Found, Source, WINDOW_BYTES};
-use crate::generation::unescaped;
+use crate::generation::{escaped, unescaped};
 use crate::object::{Encoder, Label};
 use crate::period::Timestamps;
 use crate::store::{Failure, Listed, Reader};
 use crate::tail::{may_be_copy, may_take_over};
+use crate::timeline::LogName;
 
 /// Minimum number of generations that a file is compared with, for each sign by which they are chosen.
 const COMPARED: usize = 32;
@@ -102,9 +103,19 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
 
     /// Searches among the generations of which rotation may have made this copy.
     pub(super) async fn as_copy(&mut self) -> Result<Option<Common>, Failure> {
-        let candidates = self.originals();
+        let likely = self.originals();
+        let earlier = self.earlier_originals(&likely);
         let mut may_repeat = false;
-        for keys in candidates.chunks(SAMPLED_AT_ONCE) {
+        let mut compared = 0;
+        for keys in likely
+            .chunks(SAMPLED_AT_ONCE)
+            .chain(earlier.chunks(SAMPLED_AT_ONCE))
+        {
+            // The generations before unreadable ones are in cold storage too.
+            if may_repeat && compared >= likely.len() {
+                break;
+            }
+            compared += keys.len();
             self.catalog.take_samples(self.store, keys).await?;
             for key in keys {
                 may_repeat |= matches!(self.catalog.sample(key), Sample::Unreadable);
@@ -118,8 +129,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
                 may_repeat = true;
             }
         }
-        let has_skipped =
-            self.may_replace_original() && self.catalog.has_more_than(candidates.len());
+        let has_skipped = self.may_replace_original() && self.catalog.has_more_than(compared);
         self.is_incomplete |= may_repeat || has_skipped || self.repeats_namesake().await?;
         Ok(None)
     }
@@ -190,6 +200,21 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         let mut seen = BTreeSet::new();
         keys.into_iter()
             .filter(|key| seen.insert(*key))
+            .cloned()
+            .collect()
+    }
+
+    /// Further candidates, because many short logs may have begun during the life of the original.
+    fn earlier_originals(&self, likely: &[GenerationKey]) -> Vec<GenerationKey> {
+        if !self.may_replace_original() {
+            return Vec::new();
+        }
+        let earlier = self
+            .catalog
+            .born_before(self.found.stat.modified_at)
+            .take(COMPARED_MAX);
+        earlier
+            .filter(|key| !likely.contains(key))
             .cloned()
             .collect()
     }
@@ -328,6 +353,13 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         };
         let result = comparison.run(key, since, is_related).await;
         let common = self.unless_unreadable(result)?;
+        if common.as_ref().is_some_and(|it| it.end < WINDOW_BYTES)
+            && self.catalog.may_be_foreign(key)
+        {
+            // The logs of replicas often begin with the same few lines, so the file is saved and counted.
+            self.is_incomplete = true;
+            return Ok(None);
+        }
         for key in common
             .iter()
             .flat_map(|it| it.predecessors.iter().chain([key]))
@@ -365,7 +397,12 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         let mut text = vec![0; DATED_BYTES];
         let length = self.file.read_at(&mut text, 0).ok()?;
         text.truncate(length);
-        let clock = timestamps.clock(&text, self.found.stat.modified_at);
+        let file = &escaped(self.found.path.file_name()?.as_encoded_bytes());
+        let log = LogName {
+            stream: &self.found.stream,
+            file,
+        };
+        let clock = timestamps.clock(log, &text, self.found.stat.modified_at);
         text.split_inclusive(|byte| *byte == b'\n')
             .filter_map(clock)
             .min()

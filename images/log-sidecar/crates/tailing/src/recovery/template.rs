@@ -6,13 +6,12 @@ use jiff::Timestamp;
 use jiff::tz::Offset;
 use timestamps::WallNs;
 
+use crate::key_template::{KeyTemplate, TIME_FIELDS};
+
 /// Year, month, day and hour in UTC. A field that a directory does not name has the highest value, so the directory
 /// sorts at the end of the time that it may cover.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) struct Hour([i16; 4]);
-
-/// The placeholders for the fields of [`Hour`], with their numbers of digits.
-const FIELDS: [(&str, usize); 4] = [("{year}", 4), ("{month}", 2), ("{day}", 2), ("{hour}", 2)];
 
 impl Hour {
     pub(super) const UNKNOWN: Self = Self([i16::MAX; 4]);
@@ -44,7 +43,7 @@ impl Hour {
         loop {
             let field = self.0.iter().position(|value| *value == i16::MAX)?;
             let number;
-            (number, rest) = rest.split_at_checked(FIELDS[field].1)?;
+            (number, rest) = rest.split_at_checked(TIME_FIELDS[field].1)?;
             self.0[field] = number
                 .parse()
                 .ok()
@@ -57,24 +56,14 @@ impl Hour {
 
     /// Adds the fields that the name of a directory has. `None` if the name does not match the segment.
     pub(super) fn refined(mut self, segment: &str, name: &str) -> Option<Self> {
-        let Some(start) = segment.find('{') else {
-            return (segment == name).then_some(self);
-        };
-        let name = name.strip_prefix(&segment[..start])?;
-        let Some(end) = segment[start..].find('}') else {
-            return (segment[start..] == *name).then_some(self);
-        };
-        let (placeholder, rest) = segment[start..].split_at(end + 1);
-        if placeholder == "{date}" {
-            return self.refined(&["{year}-{month}-{day}", rest].concat(), name);
+        let template = KeyTemplate::new(segment);
+        let values = template.matches(name).into_iter().next()?;
+        for (field, (placeholder, _)) in self.0.iter_mut().zip(TIME_FIELDS) {
+            if let Some(digits) = values.get(placeholder) {
+                *field = digits.parse().ok()?;
+            }
         }
-
-        let Some(field) = FIELDS.iter().position(|(known, _)| *known == placeholder) else {
-            return (1..=name.len()).find_map(|length| self.refined(rest, name.get(length..)?));
-        };
-        let (digits, name) = name.split_at_checked(FIELDS[field].1)?;
-        self.0[field] = digits.parse().ok()?;
-        self.refined(rest, name)
+        Some(self)
     }
 }
 

@@ -7,12 +7,13 @@ use timestamps::{WallMs, WallNs};
 use super::world::World;
 use crate::generation::{Compression, date};
 use crate::period::{LineClock, Timestamps};
+use crate::timeline::LogName;
 
 /// Takes the day of a line from its number.
 pub(super) struct Numbers;
 
 impl Timestamps for Numbers {
-    fn clock(&self, _: &[u8], _: WallNs) -> LineClock {
+    fn clock(&self, _: LogName<'_>, _: &[u8], _: WallNs) -> LineClock {
         Box::new(|line| Some(WallMs::new(u64::from(day(line)?) * 86_400_000)))
     }
 }

@@ -6,7 +6,7 @@
 use timestamps::WallMs;
 
 use super::unidentified::UnidentifiedFile;
-use super::{LOG_TARGET, Now, Tail};
+use super::{LOG_TARGET, Now, Policy, Tail};
 use crate::disk::{Disk, Found, Stat};
 
 /// How much is known about a file that is skipped.
@@ -18,14 +18,19 @@ pub(super) enum Ignored {
     Compared,
 }
 
-impl<D: Disk> Tail<D> {
+impl Policy {
     /// Whether a file had content and was older than `ignore-older` at this time.
-    pub(super) fn is_old(&self, stat: &Stat, now: WallMs) -> bool {
+    #[must_use]
+    pub fn is_old(&self, stat: &Stat, now: WallMs) -> bool {
         let age = now.convert().since(stat.modified_at);
+        stat.size > 0 && self.ignore_older.is_some_and(|limit| age > limit)
+    }
+}
+
+impl<D: Disk> Tail<D> {
+    pub(super) fn is_old(&self, stat: &Stat, now: WallMs) -> bool {
         let may_be_partly_saved = self.incidents.is_unverified(stat.inode, 0);
-        stat.size > 0
-            && self.policy.ignore_older.is_some_and(|limit| age > limit)
-            && !may_be_partly_saved
+        self.policy.is_old(stat, now) && !may_be_partly_saved
     }
 
     /// Whether a file was old when it was found. The time that it has waited for its identification does not count.

@@ -1,0 +1,49 @@
+//! Decides which lines begin a record, for `--since`, `--sort` and `--multiline`.
+//!
+//! A record is a line with a timestamp, and the lines up to the next one. A date in a stack trace is no timestamp.
+
+use super::position::Position;
+use super::{LineFormat, own_stamp};
+
+/// First line of a stack trace of Python.
+pub(crate) const TRACEBACK: &[u8] = b"Traceback (";
+/// Beginnings of the lines with which Java and Python join two stack traces.
+const LINKS: [&[u8]; 3] = [
+    b"Caused by:",
+    b"During handling of the above exception",
+    b"The above exception was",
+];
+
+/// Whether a line has a timestamp of its own.
+pub(crate) fn has_timestamp(format: Option<&LineFormat>, line: &[u8]) -> bool {
+    match format {
+        Some(format) => format.stamp(line).is_some(),
+        None => {
+            line.starts_with(b"{\"")
+                || !is_of_trace(line) && own_stamp(line.trim_ascii_start()).is_some()
+        }
+    }
+}
+
+/// Whether a line is empty, indented or names an exception, and has no timestamp at a usual position.
+pub(super) fn is_of_trace(line: &[u8]) -> bool {
+    let text = line.trim_ascii_start();
+    // One space may pad a level, as in ` INFO`.
+    let is_indented = line.starts_with(b"\t") || line.starts_with(b"  ");
+    (text.is_empty() || is_indented || names_exception(line) || line.starts_with(TRACEBACK))
+        && own_stamp(text).is_none_or(|(_, position)| position != Position::Usual)
+}
+
+/// Whether a line begins like `java.io.IOException:`, `ValueError:` or `Caused by:`.
+pub(crate) fn names_exception(line: &[u8]) -> bool {
+    let name = line
+        .split(|byte| *byte == b':' || byte.is_ascii_whitespace())
+        .next()
+        .unwrap_or_default();
+    let stem = name
+        .strip_suffix(b"Exception")
+        .or(name.strip_suffix(b"Error"));
+    let is_class = name.contains(&b'.') || line.get(name.len()) == Some(&b':');
+    is_class && stem.is_some_and(|stem| !stem.is_empty())
+        || LINKS.iter().any(|link| line.starts_with(link))
+}
