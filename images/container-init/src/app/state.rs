@@ -1,10 +1,11 @@
 //! Saves and restores the state of the program through the hooks `--save`, `--save-after-exit` and `--restore`.
 
 mod failure;
+mod kept;
 mod refusal;
 mod slow_start;
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,6 +23,7 @@ use crate::hook::Hook;
 use crate::scratch;
 use crate::supervisor::Event;
 use failure::SaveFailure;
+use kept::{keep_previous, keep_unread};
 use refusal::Refusals;
 
 /// Time within which the supervisor notices the exit of a program whose connection has just broken.
@@ -419,7 +421,7 @@ impl SavedState for State {
             Some(error) => self.failure.set(&format!("{error:#}")),
             None => {
                 self.failure.clear();
-                self.refusals.lock().at_start = None;
+                self.refusals.lock().saved();
                 self.set_continued(&self.context.marks());
             }
         }
@@ -432,7 +434,7 @@ impl SavedState for State {
             bail!("--restore is not set, so no hook can pass the state to the program");
         };
         let mut saved = scratch::file(self.context.shared.save_dir.as_deref())?;
-        io::copy(input, &mut saved)?;
+        let bytes = io::copy(input, &mut saved)?;
 
         let pid = program.pid();
         let is_starting = self.is_starting.load(Ordering::Relaxed);
@@ -445,6 +447,16 @@ impl SavedState for State {
         };
         let Err(failure) = result else {
             *self.refusals.lock() = Refusals::default();
+            // A command shares the offset of its standard input with this process.
+            if is_starting
+                && bytes > 0
+                && saved.stream_position()? == 0
+                && let Some(dir) = &self.context.shared.save_dir
+            {
+                let copy = keep_unread(dir)?;
+                tracing::warn!(copy = %copy.display(), "the --restore command has not read the saved state, so that state is kept as a copy");
+                self.refusals.lock().unread = Some(copy);
+            }
             self.set_continued(&marks);
             return Ok(());
         };
@@ -481,30 +493,4 @@ impl SavedState for State {
             None => SaveTime::ChosenByImage,
         }
     }
-}
-
-/// Copies a saved state that a save is about to replace, although the program may never have had it.
-fn keep_previous(file: &Path) -> Result<()> {
-    let mut copy = file.with_extension("state.kept");
-    let mut number = 1;
-    while copy.exists() {
-        number += 1;
-        copy = file.with_extension(format!("state.kept.{number}"));
-    }
-
-    // A save replaces the file and never changes it, so a link is as good as a copy, and needs no disk space.
-    fs::hard_link(file, &copy)
-        .or_else(|_| fs::copy(file, &copy).and_then(|_| File::open(&copy)?.sync_all()))
-        .with_context(|| {
-            format!(
-                "copying the saved state to {} before it is replaced failed",
-                copy.display()
-            )
-        })?;
-    let copy = copy.display().to_string();
-    tracing::warn!(
-        copy,
-        "the program may never have loaded the previous state, so that state is kept as a copy"
-    );
-    Ok(())
 }

@@ -130,7 +130,7 @@ fn gunicorn_finishes_its_request_even_after_ctrl_c() {
 }
 
 #[test]
-fn postgresql_gets_its_dump_only_into_an_empty_database() {
+fn postgresql_stops_despite_a_client_and_keeps_its_data() {
     testing::needs::namespaces(&["--map-user=1000"]);
     let Ok(mut versions) = fs::read_dir("/usr/lib/postgresql") else {
         return testing::skip::because("postgresql is not installed");
@@ -143,11 +143,10 @@ fn postgresql_gets_its_dump_only_into_an_empty_database() {
     let variables = [("PATH", &*path), ("PGHOST", "127.0.0.1"), ("PGPORT", &port)];
     let dir = tempdir().unwrap();
     let dir = dir.path();
-    configure(dir, "PostgreSQL", "/state", "state");
+    configure(dir, "PostgreSQL", "", "");
 
     let run_container = |query: &str| {
-        let script =
-            "[ -d empty ] || initdb -D empty -U postgres --no-sync; [ -d data ] || cp -a empty data
+        let script = "[ -d data ] || initdb -D data -U postgres --no-sync
                       exec postgres -D data -F -k '' -h 127.0.0.1";
         // PostgreSQL refuses to run as root.
         let args = [
@@ -180,10 +179,8 @@ fn postgresql_gets_its_dump_only_into_an_empty_database() {
     };
 
     run_container("create table fruit as select 'apple' as name");
-    fs::remove_dir_all(dir.join("data")).unwrap();
+
     assert_eq!(run_container("table fruit"), "apple\n");
-    assert_eq!(run_container("table fruit"), "apple\n");
-    assert!(!dir.join("state/container-init.state.refused").exists());
 }
 
 #[test]

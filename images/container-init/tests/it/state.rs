@@ -272,3 +272,57 @@ fn the_exit_code_tells_of_a_failed_save_if_no_file_can() {
     fs::write(dir.join("state"), "not a directory").unwrap();
     assert_eq!(wrapped.stop(), Some(125));
 }
+
+#[test]
+fn twenty_skipped_restores_neither_lose_the_data_nor_fill_the_disk() {
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
+    save_41_orders(dir);
+    for start in 0..=20 {
+        let data = if start == 7 {
+            "the largest state".to_owned()
+        } else {
+            format!("empty {start}")
+        };
+        fs::write(dir.join("memory"), data).unwrap();
+        let mut wrapped = Wrapped::ready(
+            dir,
+            &with_program(&[DIR, SAVE, "--restore=exec:test -s memory || cat > memory"]),
+        );
+        assert!(wrapped.ctl("status").contains("has not read it"));
+        assert_eq!(wrapped.stop(), Some(0));
+    }
+    for (number, data) in [(1, "41 orders"), (9, "the largest state"), (21, "empty 19")] {
+        assert!(
+            fs::read_to_string(dir.join(format!("{STATE}.unread.{number}")))
+                .unwrap()
+                .contains(data)
+        );
+    }
+    assert_eq!(fs::read_dir(dir.join("state")).unwrap().count(), 4);
+}
+
+#[test]
+fn a_restore_after_startup_outlasts_the_hook_timeout() {
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
+    save_41_orders(dir);
+    let restore = "--restore=exec:until [ -e go ]; do sleep 0.1; done; cat > memory";
+    let wrapped = Wrapped::start(
+        dir,
+        &with_program(&[
+            DIR,
+            SAVE,
+            restore,
+            "--startup=exec:true",
+            "--restore-after-startup",
+            "--hook-timeout=200ms",
+        ]),
+    );
+    wrapped.child.logged(SLOW_RESTORE);
+    wrapped.until_status("/readyz", 503);
+    fs::write(dir.join("go"), "").unwrap();
+    wrapped.until_status("/readyz", 200);
+    assert_eq!(fs::read_to_string(dir.join("memory")).unwrap(), "41 orders");
+    assert_eq!(fs::read_dir(dir.join("state")).unwrap().count(), 1);
+}

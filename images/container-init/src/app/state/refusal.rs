@@ -1,5 +1,6 @@
 //! Reports in the status that the program has not got a saved state.
 
+use std::path::PathBuf;
 use std::time::Instant;
 
 use management::facts::{Facts, Level, event_lifetime};
@@ -11,21 +12,37 @@ pub(super) struct Refusals {
     pub(super) at_start: Option<String>,
     /// When and why the hook failed for `ctl state restore`.
     pub(super) on_request: Option<(Instant, String)>,
+    /// The copy of a state that the hook has skipped at the start.
+    pub(super) unread: Option<PathBuf>,
 }
 
 impl Refusals {
+    /// Notes that the program's present data is the saved state.
+    pub(super) fn saved(&mut self) {
+        self.at_start = None;
+        self.unread = None;
+    }
+
     pub(super) fn describe(&self, facts: &mut Facts) {
         if let Some(reason) = &self.at_start {
             let remedy = "run `ctl state restore` with the file *.refused, or `ctl state save` to keep the present \
                           data; a command that needs the running program requires --restore-after-startup";
-            facts.report(Level::Warning, "saved state", reason, remedy);
+            facts.report(Level::Trouble, "saved state", reason, remedy);
+        }
+        if let Some(copy) = &self.unread {
+            let cause = format!(
+                "the --restore command has not read it; it is kept as {}",
+                copy.display()
+            );
+            let remedy = "if data is missing, restore one of the files *.unread.* into an empty program; otherwise run `ctl state save`";
+            facts.report(Level::Warning, "saved state", &cause, remedy);
         }
         if let Some((at, reason)) = &self.on_request
             && at.elapsed() < event_lifetime()
         {
             let cause = format!("the --restore hook failed: {reason}");
             let remedy = "check the program's data, and repeat `ctl state restore`";
-            facts.report(Level::Warning, "last restore", &cause, remedy);
+            facts.report(Level::Trouble, "last restore", &cause, remedy);
         }
     }
 }

@@ -32,6 +32,7 @@ impl State {
         // A program may listen long before it reads a request. A second request could overwrite newer data.
         let (timeout, pause) = match hook {
             Hook::Http(_) => (Duration::MAX, RETRY_PAUSE),
+            Hook::Command(_) if args.restore_after_startup => (Duration::MAX, COMMAND_PAUSE),
             Hook::Command(_) => (args.hook_timeout, COMMAND_PAUSE),
         };
         let start = Instant::now();
