@@ -163,8 +163,10 @@ impl Pattern {
     }
 
     pub(crate) fn matches_file_name(&self, name: &[u8]) -> bool {
+        let path = self.base.join(OsStr::from_bytes(name));
         self.file_names()
             .is_none_or(|pattern| pattern.is_match(name))
+            && !self.exclude.has(&self.base, &path, &Captures::new())
     }
 
     /// Whether two patterns differ only in their directories.

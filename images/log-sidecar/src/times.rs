@@ -88,6 +88,8 @@ pub(crate) struct LineTimes {
     has_journal_entries: bool,
     /// Whether a timestamp had no time zone.
     lacks_zone: bool,
+    /// Whether a date at the position of the timestamps was ignored, because it goes far back.
+    has_doubtful_dates: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -127,6 +129,7 @@ impl LineTimes {
             line_format: None,
             has_journal_entries: false,
             lacks_zone: false,
+            has_doubtful_dates: false,
         }
     }
 
@@ -174,8 +177,8 @@ impl LineTimes {
             first_lines.push(std::mem::take(&mut line));
         }
         self.inner_dates = InnerDates::of(&first_lines, other_lines);
-        let continues_record =
-            self.last.is_some() && (other_lines == 0 || self.line_format.is_some());
+        let continues_record = self.last.is_some()
+            && (other_lines * 2 < first_lines.len() || self.line_format.is_some());
 
         let mut lookahead = self.clone();
         let mut first_time = first_lines.iter().find_map(|line| lookahead.own_time(line));
@@ -221,6 +224,10 @@ impl LineTimes {
     /// Whether a timestamp of the file had no time zone.
     pub(crate) fn lacks_zone(&self) -> bool {
         self.lacks_zone
+    }
+
+    pub(crate) fn has_doubtful_dates(&self) -> bool {
+        self.has_doubtful_dates
     }
 
     /// Returns when a line was written; `None` if neither this line nor an earlier one has a time.
@@ -290,7 +297,7 @@ impl LineTimes {
     }
 
     /// Whether a date at an unusual position is the timestamp of its line.
-    fn is_plausible(&self, time: Timestamp, line: &[u8]) -> bool {
+    fn is_plausible(&mut self, time: Timestamp, line: &[u8]) -> bool {
         let is_expected = match self.inner_dates {
             InnerDates::Nowhere => false,
             InnerDates::OutsideTraces => !is_of_trace(line),
@@ -301,11 +308,12 @@ impl LineTimes {
             Position::Usual => SignedDuration::ZERO,
             Position::Possible => SignedDuration::from_hours(24),
         };
-        is_expected
-            && time <= latest(self.written)
-            && self
-                .last
-                .is_none_or(|last| last.duration_since(time) <= disorder_max)
+        let goes_back = self
+            .last
+            .is_some_and(|last| last.duration_since(time) > disorder_max);
+        self.has_doubtful_dates |=
+            is_expected && goes_back && self.last_position == Position::Possible;
+        is_expected && !goes_back && time <= latest(self.written)
     }
 
     fn resolve(&mut self, stamp: &Stamp) -> Option<Timestamp> {

@@ -30,6 +30,7 @@ pub(super) struct Notes {
     without_zone: Vec<String>,
     without_output: Vec<String>,
     with_late_lines: Vec<String>,
+    with_doubtful_dates: Vec<String>,
 }
 
 impl StoreCommand<'_> {
@@ -81,7 +82,7 @@ impl Notes {
             print_note(&match request.times {
                 Some(TimeFormat::Auto) => format!(
                     "{files}: lines without a timestamp of a known format were chosen by the time of their upload; \
-                     `time-format` can describe their timestamps"
+                     if they have timestamps, set or correct `time-format`"
                 ),
                 _ => format!(
                     "{files}: no line has a timestamp of the format that --times names; `--times auto` recognises \
@@ -94,6 +95,13 @@ impl Notes {
                 "{}: timestamps without a time zone were read as {}; --zone names another one",
                 listed(&self.without_zone),
                 zone_name(&request.zone)
+            ));
+        }
+        if !self.with_doubtful_dates.is_empty() {
+            print_note(&format!(
+                "{}: dates that go back by more than a day were taken for a part of the message; if they are \
+                 timestamps, set `time-format`",
+                listed(&self.with_doubtful_dates)
             ));
         }
         if !self.with_late_lines.is_empty() {

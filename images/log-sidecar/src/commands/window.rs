@@ -224,6 +224,7 @@ impl Planner<'_> {
         times: &[Times],
         uploads: Range<usize>,
     ) -> Result<Vec<&'s Object>> {
+        let has_timestamps = times.iter().any(|it| *it != Times::Absent);
         let mut is_kept = vec![false; objects.len()];
         let mut indexes: Vec<_> = (0..objects.len()).collect();
         for _direction in 0..2 {
@@ -235,8 +236,11 @@ impl Planner<'_> {
                 } else if is_neighbour {
                     // Even without timestamps, a line may begin in one object and end in the next.
                     is_kept[index] = true;
-                    is_neighbour = times[index] == Times::Outside
-                        && matches!(self.try_sample(objects[index]).await, Ok(None));
+                    is_neighbour = match times[index] {
+                        // `date-from: lines` gives the middle of a long stack trace a generation of its own.
+                        Times::Absent => has_timestamps,
+                        _ => matches!(self.try_sample(objects[index]).await, Ok(None)),
+                    };
                 }
             }
             indexes.reverse();

@@ -159,7 +159,7 @@ pub(super) struct SpareKeys {
     pub(super) uploads: Number<1, 64>,
 }
 
-scalar!(pub(super) Zone(TimeZone), "a time zone such as Europe/Berlin, UTC or +05:30", |text| parse_zone(text).ok());
+scalar!(pub(super) Zone(TimeZone), "a time zone such as Europe/Berlin, UTC or +05:30", zone);
 scalar!(pub(super) Format(LineFormat), |text| LineFormat::new(text).map_err(|error| Expected(error.to_string())));
 scalar!(pub(super) Files(Pattern), files);
 scalar!(pub(super) StreamName(String), NAME, stream_name);
@@ -217,6 +217,14 @@ impl Preset {
             Self::Docker => "{id}",
         }
     }
+}
+
+/// POSIX reads `UTC+2` as two hours west of Greenwich, which is the opposite of what people mean.
+fn zone(text: &str) -> Option<TimeZone> {
+    let is_posix_offset = text.split_once(['+', '-']).is_some_and(|(name, _)| {
+        name.eq_ignore_ascii_case("UTC") || name.eq_ignore_ascii_case("GMT")
+    });
+    parse_zone(text).ok().filter(|_| !is_posix_offset)
 }
 
 fn files(path: &str) -> Result<Pattern, Expected> {

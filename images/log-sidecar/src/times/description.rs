@@ -2,6 +2,8 @@
 //!
 //! An object records the stream and the file name of its log, so these choose the entry of `logs`.
 
+use std::cmp::Reverse;
+
 use jiff::tz::TimeZone;
 use tailing::generation::unescaped;
 use tailing::key_template::KeyTemplate;
@@ -28,7 +30,6 @@ pub(crate) struct Descriptions(Vec<Entry>);
 
 #[derive(Debug)]
 struct Entry {
-    stream: String,
     template: KeyTemplate,
     path: Pattern,
     description: Description,
@@ -47,7 +48,10 @@ impl Descriptions {
         path: &Pattern,
         description: Description,
     ) -> Result<(), Ambiguous> {
-        let is_twin = |other: &&Entry| other.stream == stream && other.path.has_file_names_of(path);
+        let template = KeyTemplate::new(stream);
+        let is_twin = |other: &&Entry| {
+            other.template.literals().eq(template.literals()) && other.path.has_file_names_of(path)
+        };
         if self
             .0
             .iter()
@@ -57,15 +61,14 @@ impl Descriptions {
             return Err(Ambiguous);
         }
         self.0.push(Entry {
-            stream: stream.to_owned(),
-            template: KeyTemplate::new(stream),
+            template,
             path: path.clone(),
             description,
         });
         Ok(())
     }
 
-    /// Among the entries that can have made the stream, one that names it wins, and then one that matches the file.
+    /// Among the entries that can have made the stream, the one that spells most of it wins, and then one that matches the file.
     pub(crate) fn of(&self, log: LogName<'_>) -> &Description {
         let file = unescaped(log.file);
         self.0
@@ -73,7 +76,7 @@ impl Descriptions {
             .filter(|entry| !entry.template.matches(log.stream).is_empty())
             .min_by_key(|entry| {
                 (
-                    entry.stream != log.stream,
+                    Reverse(entry.template.literals().map(str::len).sum::<usize>()),
                     !entry.path.matches_file_name(&file),
                 )
             })

@@ -30,20 +30,27 @@ pub(super) fn is_of_trace(line: &[u8]) -> bool {
     let text = line.trim_ascii_start();
     // One space may pad a level, as in ` INFO`.
     let is_indented = line.starts_with(b"\t") || line.starts_with(b"  ");
-    (text.is_empty() || is_indented || names_exception(line) || line.starts_with(TRACEBACK))
+    (text.is_empty()
+        || is_indented
+        || exception_name(line).is_some()
+        || names_exception(line)
+        || line.starts_with(TRACEBACK))
         && own_stamp(text).is_none_or(|(_, position)| position != Position::Usual)
 }
 
-/// Whether a line begins like `java.io.IOException:`, `ValueError:` or `Caused by:`.
+/// Whether a line begins like `java.io.IOException:` or `Caused by:`. One like `ValueError:` may stand alone.
 pub(crate) fn names_exception(line: &[u8]) -> bool {
+    exception_name(line).is_some_and(|name| name.contains(&b'.'))
+        || LINKS.iter().any(|link| line.starts_with(link))
+}
+
+fn exception_name(line: &[u8]) -> Option<&[u8]> {
     let name = line
         .split(|byte| *byte == b':' || byte.is_ascii_whitespace())
-        .next()
-        .unwrap_or_default();
+        .next()?;
     let stem = name
         .strip_suffix(b"Exception")
-        .or(name.strip_suffix(b"Error"));
+        .or(name.strip_suffix(b"Error"))?;
     let is_class = name.contains(&b'.') || line.get(name.len()) == Some(&b':');
-    is_class && stem.is_some_and(|stem| !stem.is_empty())
-        || LINKS.iter().any(|link| line.starts_with(link))
+    (is_class && !stem.is_empty()).then_some(name)
 }

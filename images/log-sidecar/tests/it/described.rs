@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use testing::Rng;
 
 use crate::harness::{Rig, assert_same};
-use crate::reading::{errors, printed};
+use crate::reading::{errors, printed, saved};
 
 /// The file, its zone, how it writes the beginning of a record, and its `time-format`.
 const LOGS: [[&str; 4]; 5] = [
@@ -52,13 +52,13 @@ fn configure(rig: &Rig, keys: impl Fn(&str, &str) -> String) {
             keys(zone, format)
         )
     });
+    set_entries(rig, &entries.join(", "));
+}
+
+fn set_entries(rig: &Rig, entries: &str) {
     let config = fs::read_to_string(rig.config()).unwrap();
     let (_, rest) = config.split_once('\n').unwrap();
-    fs::write(
-        rig.config(),
-        format!("logs: [{}]\n{rest}", entries.join(", ")),
-    )
-    .unwrap();
+    fs::write(rig.config(), format!("logs: [{entries}]\n{rest}")).unwrap();
 }
 
 fn right_keys(zone: &str, format: &str) -> String {
@@ -141,6 +141,7 @@ fn a_wrong_description_is_named() {
     let rig = Rig::new("");
     for (keys, expected) in [
         ("zone: Europe/Belrin", "a time zone such as"),
+        ("zone: UTC+2", "a time zone such as"),
         ("time-format: yyyy-MM-dd", "a month, a day"),
     ] {
         configure(&rig, |_, _| keys.to_owned());
@@ -156,4 +157,55 @@ fn a_wrong_description_is_named() {
         errors(&rig.run(&["cat", "--until", "2025-01-01"]))
             .contains("spark: lines without a timestamp")
     );
+}
+
+#[test]
+fn a_log_gets_the_zone_of_the_entry_that_has_saved_it() {
+    for [first, second] in [
+        [
+            "stream: '{app}', path: 'DIR/other/{app}.log'",
+            "stream: 'web-{app}', path: 'DIR/{app}.log'",
+        ],
+        [
+            "stream: web, path: 'DIR/*.log', exclude: b.log",
+            "stream: web, path: DIR/b.log",
+        ],
+    ] {
+        let rig = Rig::new("");
+        let entries = format!("{{{first}, zone: Asia/Tokyo}}, {{{second}, zone: UTC}}");
+        set_entries(&rig, &entries.replace("DIR", rig.logs().to_str().unwrap()));
+        let line = "2024-03-31 00:00:00 ready\n";
+        rig.write("b.log", line);
+        rig.drain();
+        assert_eq!(printed(&rig, &["cat", "--since", &at(0).to_string()]), line);
+    }
+}
+
+#[test]
+fn a_trace_stays_whole_across_objects_and_partitions() {
+    let frames = "\tat shop.Orders.book(Orders.java:4)\n".repeat(100);
+    let text = format!(
+        "{} ERROR\n{frames}DETAIL: a row\n{frames}{} INFO\n",
+        at(0),
+        at(1)
+    );
+    let rig = Rig::new("cut: {raw: 1KiB}\ndate-from: lines").with_store_prefix("{date}");
+    rig.write("app.log", &text);
+    rig.drain();
+    let search = |rig: &Rig| printed(rig, &["cat", "--until", "2025-01-01"]);
+    assert_same(&search(&rig), &text, "small");
+    assert_same(
+        &search(&rig.with_variable("TEST_LARGE_ARCHIVE", "1")),
+        &text,
+        "large",
+    );
+}
+
+#[test]
+fn a_date_that_cannot_be_judged_causes_a_note() {
+    let rig = saved(&[(
+        "app.log",
+        "INFO  [main] 2024-03-09 00:00:00 a\nINFO  [main] 2024-03-01 00:00:00 b\n",
+    )]);
+    assert!(errors(&rig.run(&["cat", "--until", "2024-03-02"])).contains("dates that go back"));
 }

@@ -40,6 +40,14 @@ impl KeyTemplate {
         self.placeholders.iter().any(|(_, known)| known == name)
     }
 
+    /// The texts around the placeholders.
+    pub fn literals(&self) -> impl Iterator<Item = &str> {
+        self.placeholders
+            .iter()
+            .map(|(literal, _)| literal.as_str())
+            .chain([self.ending.as_str()])
+    }
+
     /// All ways in which the template gives `text`. `{namespace}-{pod}` gives `kube-system-dns` in two ways.
     #[must_use]
     pub fn matches<'a>(&'a self, text: &'a str) -> Vec<Values<'a>> {

@@ -100,6 +100,13 @@ impl<'a, W: Write> Printer<'a, W> {
         if self.times.as_ref().is_some_and(LineTimes::lacks_zone) && !findings.is_zone_described {
             notes.without_zone.push(file.to_owned());
         }
+        if self
+            .times
+            .as_ref()
+            .is_some_and(LineTimes::has_doubtful_dates)
+        {
+            notes.with_doubtful_dates.push(file.to_owned());
+        }
         if findings.has_late_lines {
             notes.with_late_lines.push(file.to_owned());
         }

@@ -14,6 +14,8 @@ use crate::times::whole_seconds;
 
 /// Dividing fewer objects takes about as many requests as downloading them.
 const DIVIDED_OBJECTS_MIN: usize = 3;
+/// A generation of at most this many objects without timestamps may continue the last record of its predecessor.
+const RECORD_OBJECTS_MAX: u32 = 16;
 
 /// The position of an object's timestamps relative to the requested window.
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -79,17 +81,20 @@ pub(super) fn timeline(request: &Request<'_>, saved: &Saved) -> Option<Timeline>
         .of(request.descriptions.format((&saved.seal.origin).into()))
 }
 
-/// Whether the seal of a generation proves that no timestamp is in the window.
+/// Whether the seal of a generation proves that it has no record of the window.
 pub(super) fn excludes(request: &Request<'_>, saved: &Saved) -> bool {
     let whole = Run {
         objects: 0..saved.objects.len(),
         before: Timeline::default(),
         after: timeline(request, saved),
     };
-    matches!(
-        whole.verdict(&Window::new(request, saved)),
-        Some(Times::Outside | Times::Absent)
-    )
+    match whole.verdict(&Window::new(request, saved)) {
+        Some(Times::Outside) => true,
+        Some(Times::Absent) => {
+            saved.seal.origin.follows.is_none() || saved.seal.objects > RECORD_OBJECTS_MAX
+        }
+        _ => false,
+    }
 }
 
 // === impl Window ===
