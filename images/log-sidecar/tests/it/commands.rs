@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::TcpListener;
 
+use testing::file_system::{self, Property};
 use testing::wait;
 
 use crate::harness::{Rig, lines};
@@ -191,6 +192,8 @@ fn drain_reports_unsaved_bytes_and_unreadable_files() {
 
 #[test]
 fn verify_finds_damaged_objects() {
+    // Without birth times, a restart skips sequence numbers.
+    file_system::require(Property::BirthTimes);
     let rig = Rig::new("cut: {raw: 1KiB, age: 1s}");
     rig.write("a.log", &lines(0..200));
     let child = rig.start();

@@ -5,6 +5,7 @@ mod store;
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
 
+use testing::file_system::{self, Property};
 use testing::{free_address, http, wait};
 
 use crate::harness::{Rig, assert_same, lines};
@@ -89,6 +90,8 @@ fn compress_all(rig: &Rig) {
 
 #[test]
 fn with_a_journal_nothing_is_listed_for_known_empty_and_new_files() {
+    // Without birth times, recovery needs more requests.
+    file_system::require(Property::BirthTimes);
     let store = old_store(DATED);
     let rig = rig(&store, DATED, false);
     rig.write("error.log", "");
@@ -105,6 +108,8 @@ fn with_a_journal_nothing_is_listed_for_known_empty_and_new_files() {
 
 #[test]
 fn without_a_journal_few_of_two_million_objects_are_listed_or_read() {
+    // Without birth times, recovery needs more requests.
+    file_system::require(Property::BirthTimes);
     for prefix in PREFIXES {
         let store = old_store(prefix);
         let rig = rig(&store, prefix, false);
@@ -126,6 +131,8 @@ fn without_a_journal_few_of_two_million_objects_are_listed_or_read() {
 
 #[test]
 fn a_log_that_was_truncated_daily_for_years_does_not_try_each_round() {
+    // Without birth times, recovery needs more requests.
+    file_system::require(Property::BirthTimes);
     let store = Store::start();
     let rig = rig(&store, "logs", false);
     rig.write("app.log", &lines(0..10));
@@ -147,6 +154,8 @@ fn a_log_that_was_truncated_daily_for_years_does_not_try_each_round() {
 
 #[test]
 fn compressed_files_are_saved_once_after_a_lost_journal() {
+    // Without birth times, recovery needs more requests.
+    file_system::require(Property::BirthTimes);
     let store = old_store(DATED);
     let rig = rig(&store, DATED, false);
     for day in 0..50 {

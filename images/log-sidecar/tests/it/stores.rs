@@ -8,6 +8,7 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use testing::file_system::{self, Property};
 use testing::proxy::{Fault, FaultProxy};
 use testing::server::{Server, respond};
 use testing::{Child, free_port, http, python, seaweed, wait};
@@ -183,6 +184,8 @@ fn two_processes_with_the_same_files_save_each_line_once() {
 /// first object of a file, for others, and for seals.
 #[test]
 fn a_kill_at_any_step_of_an_upload_loses_no_line() {
+    // Without birth times, a kill can repeat the first object of a log.
+    file_system::require(Property::BirthTimes);
     let dir = tempfile::tempdir().unwrap();
     let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
