@@ -760,10 +760,12 @@ fn an_outage_and_a_stop_do_not_fill_the_log() {
 
         server.fault(|faults| faults.away = false);
         child.logged("health check passes");
-        let before = child.log().len();
         child.signal(Signal::SIGTERM);
         wait::until("the process has ended", || child.log_ended());
-        let lines = child.log().split_off(before);
+        // A request from the outage may time out until the signal arrives.
+        let log = child.log();
+        let stop = log.iter().position(|line| line.contains("signal received"));
+        let lines = &log[stop.unwrap()..];
         let is_warning = |line: &&String| line.contains("acquiring a lease");
         assert_eq!(lines.iter().find(is_warning), None);
     });
