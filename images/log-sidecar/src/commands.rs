@@ -246,7 +246,7 @@ impl StoreCommand<'_> {
     }
 }
 
-/// Reads the journal, limited to these streams unless there are none.
+/// Reads the journal's entries for `streams`. An empty list selects all streams.
 fn read_journal(config: &Config, streams: &[String]) -> io::Result<JournalState> {
     let mut recorded = StateDir::read(&config.state)?;
     let is_selected =

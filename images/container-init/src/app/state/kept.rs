@@ -28,7 +28,7 @@ pub(super) fn keep_previous(file: &Path) -> Result<()> {
 
 /// Copies the state in `dir`, which the restore command has not read, and returns the path of the copy.
 ///
-/// That can happen at every start, so only the oldest, the largest and the newest of these copies stay.
+/// The command may skip the state at every start, so only the oldest, the largest and the newest copy stay.
 pub(super) fn keep_unread(dir: &Path) -> Result<PathBuf> {
     let path_of = |number: u64| dir.join(format!("{UNREAD}{number}"));
     let mut numbers =
@@ -37,7 +37,7 @@ pub(super) fn keep_unread(dir: &Path) -> Result<PathBuf> {
     duplicate(&dir.join(STATE), &path_of(newest))?;
     numbers.push(newest);
 
-    // Of two equally large states, the earlier one stays.
+    // If several copies have the largest size, the oldest one stays.
     let largest = numbers
         .iter()
         .rev()
