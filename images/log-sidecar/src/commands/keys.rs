@@ -11,6 +11,8 @@ pub(super) struct KeyPattern {
     template: KeyTemplate,
     /// Number of directories in the prefix.
     depth: usize,
+    /// Whether `{host}` is the only placeholder of a directory. In `{host}-{pod}`, its end is unknown.
+    has_separate_host: bool,
 }
 
 impl KeyPattern {
@@ -18,6 +20,9 @@ impl KeyPattern {
         Self {
             template: KeyTemplate::new(prefix),
             depth: prefix.split('/').count(),
+            has_separate_host: prefix
+                .split('/')
+                .any(|dir| dir.contains("{host}") && dir.matches('{').count() == 1),
         }
     }
 
@@ -43,7 +48,7 @@ impl KeyPattern {
     }
 
     pub(super) fn host(&self, key: &str) -> Option<String> {
-        let host = self.value(key, "host")?;
+        let host = self.value(key, "host").filter(|_| self.has_separate_host)?;
         Some(String::from_utf8_lossy(&unescaped(host)).into_owned())
     }
 }

@@ -116,7 +116,13 @@ fn streams_and_replicas_are_sorted_by_time_and_named() {
 #[test]
 fn a_pattern_sees_the_line_break_only_if_it_names_it() {
     let rig = saved(&[("app.log", "a\n\nB \n")]);
-    for (pattern, expected) in [("^$", "\n"), (r"\s$", "B \n"), (r"a\n", "a\n"), ("b", "")] {
+    for (pattern, expected) in [
+        ("^$", "\n"),
+        (r"\s$", "B \n"),
+        (r"a\n", "a\n"),
+        (r"a( |\n)", "a\n"),
+        ("b", ""),
+    ] {
         assert_eq!(printed(&rig, &["cat", "--grep", pattern]), expected);
     }
     assert_eq!(

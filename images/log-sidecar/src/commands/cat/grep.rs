@@ -191,7 +191,7 @@ fn memory_of(line: &[u8]) -> usize {
 fn matches(pattern: &Regex, line: &[u8]) -> bool {
     let text = line.strip_suffix(b"\n").unwrap_or(line);
     // Only a pattern that spells the line break sees it. Otherwise `^$` and `\s$` would match every line.
-    let names_line_break = || pattern.as_str().trim_end_matches('$').ends_with(r"\n");
+    let names_line_break = || pattern.as_str().contains(r"\n");
     pattern.is_match(text)
         || line
             .strip_suffix(b"\r\n")
