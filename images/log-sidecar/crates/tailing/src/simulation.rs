@@ -5,34 +5,25 @@
 //! store, or recover beside an old archive that is partly unreadable.
 //!
 //! `judge` defines which lines must be in the store exactly once. `TEST_SEEDS=100000` runs that many worlds, and
-//! `TEST_SEED=7` begins with seed 7. A single seed prints every event.
+//! `TEST_SEED=7` begins with seed 7. A single seed prints every event. `scripts` keeps the failures that seeds have found.
 
 mod dates;
 mod judge;
+mod process;
+mod scripts;
 mod world;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use redaction::Redaction;
-use testing::rng::{amount, seeds};
-use timestamps::{MonotonicMs, WallMs};
+use testing::rng::seeds;
 
-use crate::generation::Compression;
-use crate::journal::{Journal, JournalState};
-use crate::object::{Encoder, Label};
-use crate::period::Timestamps;
-use crate::recovery::{self, Encoding, KnownFiles};
-use crate::save::{Outcome, Saver};
-use crate::seal::Layout;
-use crate::store::Failure;
-use crate::store::pause::Pause;
-use crate::tail::{Incident, Job, Now, PartialLine, Policy, Tail};
-use world::{Bug, SimDisk, SimFile, SimMedium, SimStore, World};
+use crate::tail::{PartialLine, Policy};
+use judge::Duplicates;
+use process::{Action, Start};
+use world::{Bug, World};
 
 const SEEDS: u64 = 24;
 const LONG_LIFE: Life = Life {
@@ -45,11 +36,8 @@ const SHORT_LIFE: Life = Life {
     busy_turns: 100,
     ..LONG_LIFE
 };
-/// The last life ends after this many turns with nothing to save.
-const QUIET_TURNS: u32 = 40;
-/// During the final drain, the number of turns between two looks and between two searches.
-const LOOK_TURNS: u32 = 4;
-const SEARCH_TURNS: u32 = 15;
+/// Without birth times, a copy is sometimes indistinguishable from a new log. One world of this many may repeat lines.
+const WORLDS_PER_DUPLICATE: u64 = 1_000;
 
 /// How long the simulated process runs.
 #[derive(Clone, Copy)]
@@ -61,7 +49,7 @@ struct Life {
     extra: Option<Extra>,
 }
 
-/// An event that only some worlds have. Other worlds draw no random numbers for it, so their seeds keep their meaning.
+/// An event that only some worlds have.
 #[derive(Clone, Copy, PartialEq)]
 enum Extra {
     /// Workers keep `w-1.log` and `w-2.log` open and rarely write, while `delete-after` is set.
@@ -79,16 +67,8 @@ enum Extra {
     OldArchive,
 }
 
-/// A step of the simulated process. Each turn has one.
-enum Action {
-    Search,
-    Look,
-    BeginUpload,
-    FinishUpload,
-}
-
-/// Runs the world of a seed. Panics if a line is missing in the store, or there twice.
-fn play(seed: u64, life: Life, bug: Option<Bug>, prints_events: bool) {
+/// Runs the world of a seed. Panics if a line is missing in the store.
+fn play(seed: u64, life: Life, bug: Option<Bug>, prints_events: bool) -> Result<(), Duplicates> {
     let mut worlds = vec![World::new(seed, bug, prints_events, 'm', BTreeMap::new())];
     if life.extra == Some(Extra::Workers) {
         worlds[0].start_workers();
@@ -118,27 +98,19 @@ fn play(seed: u64, life: Life, bug: Option<Bug>, prints_events: bool) {
         }
         play_lives(&worlds[1], life);
     }
-    judge::check_store(&worlds);
+    judge::check_store(&worlds)?;
     if has_old_archive {
-        check_lost_journal(&worlds[1], life);
+        check_lost_journal(&worlds[1], life)?;
     }
+    Ok(())
 }
 
-/// Starts without a journal when everything is saved. Panics if lines are uploaded again without being counted.
-fn check_lost_journal(world: &Arc<World>, life: Life) {
-    let before = world.objects();
+/// Starts without a journal when everything is saved. Fails if lines are uploaded again without being counted.
+fn check_lost_journal(world: &Arc<World>, life: Life) -> Result<(), Duplicates> {
+    let before = judge::saved_lines(world);
     world.start_over();
     live(world, Some(0), life);
-
-    let counted = world.record().counted_duplicates;
-    for (key, object) in world.objects() {
-        if let Some(label) = Label::parse(&object).filter(|_| !before.contains_key(&key)) {
-            assert!(
-                counted.contains(&judge::stream_of(&label.origin.stream)),
-                "{key} is not counted"
-            );
-        }
-    }
+    judge::check_repeats(world, &before)
 }
 
 fn play_lives(world: &Arc<World>, life: Life) {
@@ -152,145 +124,31 @@ fn play_lives(world: &Arc<World>, life: Life) {
 /// One life of the process: until it crashes or, in its last life, until everything is saved. `busy_turns` is
 /// given for the last life alone.
 fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
-    let recorded = JournalState::parse(&world.journal());
-    let medium = Box::new(SimMedium(Arc::clone(world)));
-    let journal = Arc::new(Journal::new(medium, recorded.entries()));
     let mut policy = random_policy(world);
     if life.extra == Some(Extra::Workers) {
         policy.delete_after = Some(Duration::from_secs(2));
     }
     let has_dates = life.extra == Some(Extra::Dates);
     policy.daily &= !has_dates;
-    let disk = SimDisk(Arc::clone(world));
-    let known = KnownFiles::new(&recorded);
-    let mut tail = Tail::new(disk, policy, Arc::clone(&journal), recorded, now(world));
-    if life.extra == Some(Extra::OldArchive) {
-        tail.scan(now(world));
-        recover(world, &mut tail, &known, policy.raw);
-    }
-
-    let store = SimStore(Arc::clone(world));
-    let redaction = Redaction::default();
-    let encoder = Encoder {
-        piece: vec![0; 512],
-        ..Encoder::new(&redaction, policy.raw, &|_| ())
-    };
-    let wait = |attempt, failure: &Failure| {
-        assert!(attempt < 1_000, "the store always fails: {failure}");
-        world.pause(Pause::after(attempt, failure, now(world).wall));
-        !world.has_crashed()
-    };
-    let mut saver = Saver {
-        span_reader: None,
-        store: &store,
-        journal: &journal,
-        compression: Compression::Zstd,
-        layout: if has_dates {
-            Layout::Lines
-        } else {
-            Layout::Classic
-        },
-        timestamps: has_dates.then_some(&dates::Numbers as &dyn Timestamps),
-        encoder,
-        wait: &wait,
+    let start = Start {
+        policy,
+        has_dates,
+        recovers: life.extra == Some(Extra::OldArchive),
     };
 
-    let mut jobs: Vec<Job<SimFile>> = Vec::new();
-    let mut turns = 0;
-    let mut quiet_turns = 0;
-    while !world.has_crashed() && quiet_turns < QUIET_TURNS {
-        turns += 1;
-        assert!(
-            turns < life.turns_max,
-            "these files are never saved:\n{}",
-            tail.describe_unsaved()
-        );
-        let is_exiting = busy_turns.is_some_and(|busy_turns| turns > busy_turns);
-        if is_exiting {
-            if life.extra == Some(Extra::Outage) {
-                world.begin_outage();
+    process::run(world, start, |process| {
+        for _ in 0..busy_turns.unwrap_or(life.turns_max) {
+            if world.has_crashed() {
+                return;
             }
-            world.calm_down();
-            tail.drain(now(world));
+            world.pass_time();
+            process.act(random_action(world, process.uploads()));
         }
-        world.pass_time();
-
-        let action = if !is_exiting {
-            random_action(world, jobs.len())
-        } else if turns.is_multiple_of(LOOK_TURNS) {
-            // Looks take most of the test's time, so they are rare once no more faults can happen.
-            Action::Look
-        } else if !jobs.is_empty() {
-            Action::FinishUpload
-        } else if turns.is_multiple_of(SEARCH_TURNS) || !tail.is_due(now(world)) {
-            Action::Search
-        } else {
-            Action::BeginUpload
-        };
-        let is_check = matches!(action, Action::Search | Action::Look) && jobs.is_empty();
-        match action {
-            Action::Search => tail.scan(now(world)),
-            Action::Look => {
-                tail.look(now(world));
-            }
-            Action::BeginUpload => jobs.extend(tail.next(now(world))),
-            Action::FinishUpload => {
-                let job = jobs.swap_remove(world.below(jobs.len()));
-                save(world, &mut saver, &mut tail, &job);
-            }
+        if life.extra == Some(Extra::Outage) {
+            world.begin_outage();
         }
-
-        if is_check {
-            world.note_check();
-        }
-
-        tail.assert_lists_are_right(now(world));
-        let is_quiet = is_exiting && jobs.is_empty() && tail.lag(now(world)).unsaved_bytes == 0;
-        quiet_turns = if is_quiet { quiet_turns + 1 } else { 0 };
-    }
-
-    world.note_reports(tail.reported());
-    if busy_turns.is_some() {
-        let has_store_alone = world.host() == 'm';
-        assert!(
-            !has_store_alone || !tail.incidents().contains_key(&Incident::Conflict),
-            "no other machine writes to the store"
-        );
-        assert!(tail.unread().is_empty());
-    }
-}
-
-/// Searches the store for the files that the journal does not know, as the process does before its first upload.
-fn recover(world: &Arc<World>, tail: &mut Tail<SimDisk>, known: &KnownFiles, raw: u64) {
-    let store = SimStore(Arc::clone(world));
-    let disk = SimDisk(Arc::clone(world));
-    let encoding = Encoding {
-        redaction: &Redaction::default(),
-        raw,
-        timestamps: None,
-    };
-    world.set_saving(true);
-    let held = tail.held_files(now(world));
-    let recovered = (0..1_000).find_map(|_| {
-        let mut request = pin!(recovery::recover(
-            &store,
-            &disk,
-            &held,
-            encoding,
-            known,
-            &|_| None
-        ));
-        std::iter::repeat_with(|| request.as_mut().now_or_never())
-            .flatten()
-            .next()?
-            .ok()
+        process.drain(life.turns_max);
     });
-    world.set_saving(false);
-    if !world.has_crashed() {
-        recovered
-            .expect("the recovery ends")
-            .apply(tail, now(world));
-    }
 }
 
 /// Chooses what the process does next. Two parts may be uploaded at the same time.
@@ -301,13 +159,6 @@ fn random_action(world: &World, uploads: usize) -> Action {
         3 if uploads < 2 => Action::BeginUpload,
         _ if uploads == 0 => Action::BeginUpload,
         _ => Action::FinishUpload,
-    }
-}
-
-fn now(world: &World) -> Now {
-    Now {
-        monotonic: MonotonicMs::new(world.now_ms()),
-        wall: WallMs::new(world.now_ms()),
     }
 }
 
@@ -326,30 +177,6 @@ fn random_policy(world: &World) -> Policy {
             3 => PartialLine::AfterAge,
             _ => PartialLine::AfterIdle,
         },
-    }
-}
-
-/// Uploads a part of a log, and reports the outcome to the core.
-fn save(
-    world: &World,
-    saver: &mut Saver<'_, SimStore>,
-    tail: &mut Tail<SimDisk>,
-    job: &Job<SimFile>,
-) {
-    world.set_saving(true);
-    let outcome = saver.save(&job.part, now(world).wall);
-    world.set_saving(false);
-
-    world.print(|| {
-        let result = match &outcome {
-            Outcome::Saved(generation) => format!("saved to {}", generation.saved),
-            other => format!("{other:?}"),
-        };
-        let generation = &job.part.generation;
-        format!("{} from {}: {result}", generation.dir(), generation.saved)
-    });
-    if !world.has_crashed() {
-        tail.finished(job.slot, outcome, now(world));
     }
 }
 
@@ -407,86 +234,47 @@ fn play_seeds(count: u64, extra: Option<Extra>) {
         log.with_ansi(false).init();
     }
 
+    let allowed = (seeds.end - seeds.start) / WORLDS_PER_DUPLICATE;
     let mut red_seeds = Vec::new();
+    let mut ambiguous_seeds = Vec::new();
     for seed in seeds {
         let life = life_of(seed, extra);
-        let result = catch_unwind(AssertUnwindSafe(|| play(seed, life, None, prints_events)));
-        if result.is_err() {
-            println!("replay with TEST_SEED={seed}");
-            red_seeds.push(seed);
+        match catch_unwind(AssertUnwindSafe(|| play(seed, life, None, prints_events))) {
+            Ok(Ok(())) => continue,
+            Ok(Err(duplicates)) => {
+                println!("{}", duplicates.description);
+                if duplicates.have_birth_times {
+                    red_seeds.push(seed);
+                } else {
+                    ambiguous_seeds.push(seed);
+                }
+            }
+            Err(_) => red_seeds.push(seed),
         }
+        println!("replay with TEST_SEED={seed}");
     }
+    println!("seeds with duplicates without birth times: {ambiguous_seeds:?}");
     assert!(red_seeds.is_empty(), "red seeds: {red_seeds:?}");
+    assert!(
+        ambiguous_seeds.len() as u64 <= allowed,
+        "more than {allowed} worlds have duplicates"
+    );
 }
 
 #[test]
-fn seeds_that_found_bugs_pass() {
-    let red_seeds = [
-        4, 7, 89, 112, 313, 427, 498, 638, 1_052, 1_288, 1_199, 1_282, 1_391, 1_408, 31_311,
-        40_144, 41_702, 2_071, 4_145, 4_147, 702_127, 805_358, 812_344, 1_001_134, 1_001_503,
-        1_002_254, 1_002_711, 1_003_042, 1_003_437, 1_006_832, 2_003_965, 2_007_130, 2_007_274,
-        2_008_895, 2_009_011, 2_010_507, 3_011_976, 3_014_252,
-    ];
-    for seed in red_seeds.into_iter().step_by(amount(8, 1)) {
-        play(seed, LONG_LIFE, None, false);
-        play(seed, SHORT_LIFE, None, false);
+fn further_disk_calls_do_not_change_the_scenario_of_a_seed() {
+    for seed in 1..=4 {
+        let [plain, doubled] = [false, true].map(|doubles_calls| {
+            let world = World::new(seed, None, false, 'm', BTreeMap::new());
+            if doubles_calls {
+                world.double_calls();
+            }
+            play_lives(&world, SHORT_LIFE);
+            world.scenario()
+        });
+        assert!(plain.len() > 100);
+        assert_eq!(plain, doubled, "seed {seed}");
     }
-}
-
-#[test]
-fn seeds_that_found_duplicates_pass() {
-    for (seed, extra) in [
-        (89, Some(Extra::OldArchive)),
-        (120, None),
-        (220, Some(Extra::Logrotate)),
-        (374, Some(Extra::Dates)),
-        (534, Some(Extra::OldArchive)),
-        (660, Some(Extra::OldArchive)),
-        (575, Some(Extra::Dates)),
-        (1_116, Some(Extra::OldArchive)),
-        (1_141, Some(Extra::Outage)),
-        (2_336, Some(Extra::OldArchive)),
-        (2_590, Some(Extra::OldArchive)),
-        (2_820, Some(Extra::Outage)),
-        (3_038, Some(Extra::Logrotate)),
-        (8_236, Some(Extra::OldArchive)),
-        (9_562, Some(Extra::OldArchive)),
-        (9_905, Some(Extra::OldArchive)),
-        (13_995, Some(Extra::OldArchive)),
-        (700_499, Some(Extra::Logrotate)),
-        (700_797, Some(Extra::Logrotate)),
-        (703_365, Some(Extra::FewDescriptors)),
-        (703_445, Some(Extra::Logrotate)),
-    ] {
-        play(seed, life_of(seed, extra), None, false);
-    }
-}
-
-#[test]
-fn a_drain_waits_for_the_comparison_of_a_rotated_copy() {
-    let seed = 1_212;
-    play(seed, life_of(seed, Some(Extra::Logrotate)), None, false);
-}
-
-#[test]
-fn a_deleted_copy_that_holds_the_only_descriptor_gets_its_original() {
-    let seed = 163;
-    let life = life_of(seed, Some(Extra::FewDescriptors));
-    play(seed, life, None, false);
-}
-
-#[test]
-fn a_copy_never_waits_for_a_file_that_needs_its_descriptor() {
-    let seed = 100;
-    let life = life_of(seed, Some(Extra::FewDescriptors));
-    play(seed, life, None, false);
-}
-
-#[test]
-fn an_archive_that_is_compressed_again_twice_in_a_row_is_saved_once() {
-    let seed = 645;
-    let life = life_of(seed, Some(Extra::FewDescriptors));
-    play(seed, life, None, false);
 }
 
 /// Shows that the simulation notices mistakes in the core.
@@ -504,16 +292,9 @@ fn planted_bugs_are_found() {
             _ => None,
         };
         let life = Life { extra, ..life };
-        let is_red = |seed, bug| catch_unwind(|| play(seed, life, bug, false)).is_err();
-        // The search begins at a seed that has found the bug before. Changes of the simulation may move it.
-        let first = match bug {
-            Bug::NoWindow | Bug::EarlyResponse | Bug::TimeInKey => 3,
-            Bug::NameAlone | Bug::LongPause => 1,
-            Bug::NoSync => 6,
-            Bug::EndsAlone => 10,
-        };
-        let seed =
-            (first..first + 60).find(|seed| is_red(*seed, Some(bug)) && !is_red(*seed, None));
+        let is_red =
+            |seed, bug| !matches!(catch_unwind(|| play(seed, life, bug, false)), Ok(Ok(())));
+        let seed = (1..60).find(|seed| is_red(*seed, Some(bug)) && !is_red(*seed, None));
         println!("{bug:?} is found by seed {seed:?}");
         assert!(seed.is_some(), "no seed finds {bug:?}");
     }

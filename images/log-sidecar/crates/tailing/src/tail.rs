@@ -356,7 +356,7 @@ impl<D: Disk> Tail<D> {
 
     /// The file of each incident, and of each loss of known size, for the judge of the simulation.
     #[cfg(test)]
-    pub(crate) fn reported(&self) -> &[(Option<Incident>, PathBuf)] {
+    pub(crate) fn reported(&self) -> &[(Option<Incident>, Inode)] {
         self.incidents.reported()
     }
 
@@ -694,7 +694,11 @@ impl<D: Disk> Tail<D> {
                     && std::mem::take(&mut log.is_unwatched)
                 {
                     let path = log.generation.path.clone();
-                    self.incidents.report(Incident::DeletedWhileClosed, &path);
+                    self.incidents.report_of(
+                        Incident::DeletedWhileClosed,
+                        log.generation.inode,
+                        &path,
+                    );
                 }
                 if phase == Phase::Sealed {
                     self.forget(slot);
@@ -945,7 +949,7 @@ impl<D: Disk> Tail<D> {
         log.generation.gaps.push(Gap { cause, bytes });
         let path = log.generation.path.clone();
         self.incidents
-            .count_loss(&self.journal, &path, cause, bytes);
+            .count_loss(&self.journal, log.generation.inode, &path, cause, bytes);
         self.write(slot);
     }
 

@@ -4,13 +4,16 @@
 //!
 //! - A line that was written and erased between two checks may be missing. So may a line whose erasure the process
 //!   could not record, because it crashed before its next checks, or the power failed.
-//! - Outside ordinary rotation, a line may be missing or repeated if the process has counted that for its stream.
+//! - Outside ordinary rotation, a line may be missing or repeated if the process has counted that for a file
+//!   that has held the line. Reports all have the same first kilobyte, which is all that the journal knows of a file
+//!   without saved lines. After a crash, the loss of one may therefore be counted for another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::sync::Arc;
 
-use super::world::World;
+use super::world::{REPORT, World};
+use crate::disk::Inode;
 use crate::generation::{Compression, GenerationId, Origin};
 use crate::object::Label;
 use crate::seal;
@@ -21,8 +24,10 @@ type Logs = BTreeMap<(String, GenerationId), Vec<u8>>;
 /// The fate of the lines of a world, and the reports of its process.
 #[derive(Clone, Default)]
 pub(super) struct Record {
-    /// All lines of applications.
-    pub(super) written: BTreeSet<String>,
+    /// All lines of applications, each with the files that have held it.
+    written: BTreeMap<String, Vec<Inode>>,
+    /// The files that have held a report.
+    reports: BTreeSet<Inode>,
     /// Lines that were erased before the running process had checked them.
     pub(super) erased_unchecked: BTreeSet<String>,
     /// Lines that were erased without a copy after a check, or were written to a deleted file, and when that happened.
@@ -31,40 +36,85 @@ pub(super) struct Record {
     pub(super) ambiguous: BTreeSet<String>,
     /// Whether there are fewer descriptors than files, which puts all lines outside ordinary rotation.
     pub(super) lacks_descriptors: bool,
-    /// The streams for which the process has counted a loss.
-    pub(super) counted_losses: BTreeSet<char>,
-    /// The streams for which the process has counted a file as saved again.
-    pub(super) counted_duplicates: BTreeSet<char>,
+    /// The files for which the process has counted a loss.
+    pub(super) counted_losses: BTreeSet<Inode>,
+    /// The files that the process has counted as saved again.
+    pub(super) counted_duplicates: BTreeSet<Inode>,
 }
 
 impl Record {
+    /// Notes that a file holds these lines.
+    pub(super) fn note_text(&mut self, inode: Inode, text: &[u8]) {
+        if text.starts_with(b"=") {
+            self.reports.insert(inode);
+        }
+        for line in str::from_utf8(text)
+            .unwrap()
+            .lines()
+            .filter(|line| !line.starts_with('='))
+        {
+            self.written.entry(line.to_owned()).or_default().push(inode);
+        }
+    }
+
+    fn was_in_any(&self, line: &str, files: &BTreeSet<Inode>) -> bool {
+        self.written[line].iter().any(|file| files.contains(file))
+    }
+
     fn excuses_loss(&self, line: &str) -> bool {
         let is_extraordinary = self.lacks_descriptors || self.endangered.contains_key(line);
-        self.erased_unchecked.contains(line)
-            || is_extraordinary && self.counted_losses.contains(&stream_of(line))
+        let is_counted = self.was_in_any(line, &self.counted_losses)
+            || line.starts_with(REPORT) && !self.reports.is_disjoint(&self.counted_losses);
+        self.erased_unchecked.contains(line) || is_extraordinary && is_counted
     }
 
     fn excuses_duplicate(&self, line: &str) -> bool {
         let is_extraordinary = self.lacks_descriptors || self.ambiguous.contains(line);
-        is_extraordinary && self.counted_duplicates.contains(&stream_of(line))
+        is_extraordinary && self.was_in_any(line, &self.counted_duplicates)
     }
 }
 
-/// The stream of a path, or of a line, which begins with the path of its log.
-pub(super) fn stream_of(path: &str) -> char {
-    let name = path.rsplit('/').next().unwrap_or(path);
-    name.chars().next().unwrap_or_default()
+/// Lines that are in the store twice without an excuse.
+#[derive(Debug)]
+pub(super) struct Duplicates {
+    pub(super) description: String,
+    /// Whether the file system of any of them has birth times.
+    pub(super) have_birth_times: bool,
 }
 
-/// Panics if a line is missing in the store, is there twice, or was never written.
-pub(super) fn check_store(worlds: &[Arc<World>]) {
+/// How often the store has each line.
+pub(super) fn saved_lines(world: &World) -> BTreeMap<String, usize> {
+    count_lines(&read_logs(world))
+}
+
+/// Fails if a line was saved again since `before`, although none of its files was counted.
+pub(super) fn check_repeats(
+    world: &World,
+    before: &BTreeMap<String, usize>,
+) -> Result<(), Duplicates> {
+    let record = world.record();
+    let is_uncounted = |(line, count): &(String, usize)| {
+        before.get(line).is_some_and(|before| count > before)
+            && !record.was_in_any(line, &record.counted_duplicates)
+    };
+    match saved_lines(world).into_iter().find(is_uncounted) {
+        Some((line, _)) => Err(Duplicates {
+            description: format!("{:?} is saved again, and not counted", first_few(&[&line])),
+            have_birth_times: world.has_birth_times(),
+        }),
+        None => Ok(()),
+    }
+}
+
+/// Panics if a line is missing in the store, or was never written.
+pub(super) fn check_store(worlds: &[Arc<World>]) -> Result<(), Duplicates> {
     let logs = read_logs(&worlds[worlds.len() - 1]);
     let saved = count_lines(&logs);
 
     let records: Vec<Record> = worlds.iter().map(|world| world.record()).collect();
     let written: BTreeMap<&String, &Record> = records
         .iter()
-        .flat_map(|record| record.written.iter().map(move |line| (line, record)))
+        .flat_map(|record| record.written.keys().map(move |line| (line, record)))
         .collect();
 
     let never_written: Vec<&String> = saved
@@ -94,20 +144,33 @@ pub(super) fn check_store(worlds: &[Arc<World>]) {
         })
         .map(|(line, _)| line)
         .collect();
-    let places = duplicates.first().map(|line| places_of(&logs, line));
-    assert!(
-        duplicates.is_empty(),
-        "{} twice: {:?} in {places:?}",
-        duplicates.len(),
-        first_few(&duplicates)
-    );
-
     assert!(
         never_written.is_empty(),
         "{} never written: {:?}",
         never_written.len(),
         first_few(&never_written)
     );
+
+    let Some(first) = duplicates.first() else {
+        return Ok(());
+    };
+    let has_duplicate = |record: &Record| {
+        duplicates
+            .iter()
+            .any(|line| record.written.contains_key(*line))
+    };
+    Err(Duplicates {
+        description: format!(
+            "{} twice: {:?} in {:?}",
+            duplicates.len(),
+            first_few(&duplicates),
+            places_of(&logs, first)
+        ),
+        have_birth_times: worlds
+            .iter()
+            .zip(&records)
+            .any(|(world, record)| world.has_birth_times() && has_duplicate(record)),
+    })
 }
 
 /// Puts the objects of the store together again. Panics if there is a gap between two of them.
@@ -192,4 +255,22 @@ fn first_few(lines: &[&String]) -> Vec<String> {
         .take(5)
         .map(|line| line.replace('x', ""))
         .collect()
+}
+
+#[test]
+fn a_counted_loss_excuses_only_its_own_file() {
+    let file = |number| Inode {
+        number,
+        ..Inode::default()
+    };
+    let mut record = Record {
+        lacks_descriptors: true,
+        ..Record::default()
+    };
+    record.note_text(file(1), b"/logs/a.log-1");
+    record.note_text(file(2), b"/logs/a.log-2");
+    record.counted_losses.insert(file(1));
+
+    assert!(record.excuses_loss("/logs/a.log-1"));
+    assert!(!record.excuses_loss("/logs/a.log-2"));
 }

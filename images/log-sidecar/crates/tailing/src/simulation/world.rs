@@ -6,6 +6,8 @@ mod archive;
 mod disk;
 mod inode;
 mod outage;
+mod plan;
+mod script;
 mod store;
 mod workers;
 
@@ -20,11 +22,15 @@ use testing::Rng;
 
 use self::inode::SimInode;
 use self::outage::Outage;
+use self::plan::{Plan, Purpose};
 use self::workers::Worker;
-use super::judge::{Record, stream_of};
+use super::judge::Record;
+use crate::disk::Inode;
 use crate::tail::Incident;
 
+pub(super) use self::applications::REPORT;
 pub(super) use self::disk::{SimDisk, SimFile, SimMedium};
+pub(super) use self::script::{Change, Crash};
 pub(super) use self::store::SimStore;
 
 /// Time between two checks of a quiet file.
@@ -55,21 +61,28 @@ pub(super) enum Bug {
 pub(super) struct World(Mutex<State>);
 
 struct State {
+    plan: Plan,
+    /// Random numbers for the current event of an application, for faults of the store, and for the process.
     rng: Rng,
+    faults: Rng,
+    choices: Rng,
+    /// The time and the kind of each action of an application, and of each crash.
+    scenario: Vec<(u64, String)>,
+    /// Whether each call of the process counts twice, as if its code had more of them.
+    doubles_calls: bool,
+    /// The crash that a script has ordered for the next upload.
+    upload_crash: Option<Crash>,
     prints_events: bool,
     bug: Option<Bug>,
     now_ms: u64,
-    /// How often the process will still crash, and after how many steps it crashes next.
+    /// How often the process will still crash.
     crashes_left: u32,
-    steps_left: u32,
     has_crashed: bool,
     /// When the running process started, and when it has checked its files.
     started_ms: u64,
     checks_ms: Vec<u64>,
     /// Whether a part is being uploaded. Reads for an upload do not count as a look at a file.
     is_saving: bool,
-    /// How many more things may happen to files before time passes again.
-    actions_left: u32,
     /// There are no more faults, and applications have exited.
     is_calm: bool,
 
@@ -165,17 +178,21 @@ impl World {
         let has_no_birth_times = matches_rotated && rng.one_in(2);
         let replaces_objects = rng.one_in(3);
         let state = State {
+            plan: Plan::new(seed),
+            faults: rng.clone(),
+            choices: rng.clone(),
             rng,
+            scenario: Vec::new(),
+            doubles_calls: false,
+            upload_crash: None,
             prints_events,
             bug,
             now_ms,
             crashes_left,
-            steps_left: 0,
             has_crashed: false,
             started_ms: now_ms,
             checks_ms: Vec::new(),
             is_saving: false,
-            actions_left: 0,
             is_calm: false,
             files: Vec::new(),
             paths: BTreeMap::new(),
@@ -235,13 +252,25 @@ impl World {
 
     /// A random number below `end`.
     pub(super) fn below(&self, end: usize) -> usize {
-        self.state().rng.below(end)
+        self.state().choices.below(end)
     }
 
     pub(super) fn set_open_max(&self, open_max: usize) {
         let mut state = self.state();
         state.open_max = open_max;
         state.record.lacks_descriptors = true;
+    }
+
+    pub(super) fn has_birth_times(&self) -> bool {
+        !self.state().has_no_birth_times
+    }
+
+    pub(super) fn double_calls(&self) {
+        self.state().doubles_calls = true;
+    }
+
+    pub(super) fn scenario(&self) -> Vec<(u64, String)> {
+        self.state().scenario.clone()
     }
 
     pub(super) fn act_like_logrotate(&self) {
@@ -259,21 +288,28 @@ impl World {
     /// Lets up to two seconds pass, in which applications go on.
     pub(super) fn pass_time(&self) {
         let mut state = self.state();
+        state.begin_turn();
         state.now_ms += state.rng.draw() % 2_000;
-        state.actions_left = 3;
         for file in &mut state.files {
             file.checked = file.read.clone();
         }
         if state.is_like_logrotate && state.rng.one_in(30) {
             state.quiet_until_ms = state.now_ms + state.rng.draw() % 60_000;
         }
-        state.continue_copy();
         if !state.is_calm {
+            state.continue_copy();
             state.act(true);
             // Files are deleted here only, where the process has no file open for a moment alone.
             state.delete();
             state.run_workers();
         }
+    }
+
+    /// Carries out the events of this turn for which the process has made too few calls.
+    pub(super) fn end_turn(&self) {
+        let mut state = self.state();
+        state.plan.end_turn();
+        state.run_due_events();
     }
 
     /// Notes that the process has checked its files, and was free to write the results to its journal.
@@ -289,10 +325,8 @@ impl World {
     /// Ends all faults and all applications, so that everything can be saved.
     pub(super) fn calm_down(&self) {
         let mut state = self.state();
-        if !state.is_calm {
-            state.is_calm = true;
-            state.finish_copy();
-        }
+        state.is_calm = true;
+        state.finish_copy();
     }
 
     /// The journal as a new process finds it.
@@ -312,14 +346,12 @@ impl World {
     }
 
     /// Notes the incidents and the losses that a process has counted.
-    pub(super) fn note_reports(&self, reports: &[(Option<Incident>, PathBuf)]) {
+    pub(super) fn note_reports(&self, reports: &[(Option<Incident>, Inode)]) {
         let record = &mut self.state().record;
-        for (incident, path) in reports {
-            let stream = stream_of(&path.to_string_lossy());
+        for &(incident, inode) in reports {
             match incident {
-                Some(Incident::Conflict) => false,
-                Some(Incident::SavedAgain) => record.counted_duplicates.insert(stream),
-                _ => record.counted_losses.insert(stream),
+                Some(Incident::SavedAgain) => record.counted_duplicates.insert(inode),
+                _ => record.counted_losses.insert(inode),
             };
         }
     }
@@ -327,35 +359,20 @@ impl World {
     /// Prepares the next life of the process after a crash. Applications write on meanwhile.
     pub(super) fn restart(&self) {
         let mut state = self.state();
+        state.begin_turn();
+        let now_ms = state.now_ms;
+        state.scenario.push((now_ms, "start".to_owned()));
         // Only the process dies, or the power fails. Where the patterns do not match rotated names, a file that
         // the journal has lost could never be found again, so there the power stays.
         let is_power_failure = state.matches_rotated && state.rng.one_in(2);
-        state.lose_journal(is_power_failure);
-        if is_power_failure {
-            state.lose_unsynced_lines();
-        }
-        // A request takes less time than a process needs to start.
-        state.carry_out_late_uploads();
-
+        let actions = state.rng.below(8);
+        state.recover_from_crash(is_power_failure);
         state.crashes_left = state.crashes_left.saturating_sub(1);
-        state.steps_left = 20 + u32::try_from(state.rng.below(1500)).unwrap();
-        state.has_crashed = false;
-        for file in &mut state.files {
-            // The process may have crashed before it wrote down what it saw.
-            file.was_seen = false;
-            file.read = 0..0;
-            file.checked = 0..0;
-        }
-        state.excuse_unrecorded_erasures(is_power_failure);
-        for worker in &mut state.workers {
-            worker.was_noticed = false;
-        }
-        if let Some(copying) = &mut state.copying {
-            // The new process does not know which files are being copied, so the copy ends soon.
-            copying.begun_ms = 0;
+        if state.crashes_left > 0 {
+            state.plan.plan_crash();
         }
 
-        for _ in 0..state.rng.below(8) {
+        for _ in 0..actions {
             let rotates = state.matches_rotated;
             state.act(rotates);
         }
@@ -371,23 +388,68 @@ impl State {
         }
     }
 
-    /// Counts a step of the process, which may crash instead. Applications may act before the step.
+    fn begin_turn(&mut self) {
+        self.plan.begin_turn();
+        self.faults = self.plan.numbers_of_turn(Purpose::Faults);
+        self.choices = self.plan.numbers_of_turn(Purpose::Process);
+        self.begin_event();
+    }
+
+    fn begin_event(&mut self) {
+        self.rng = self.plan.next_event();
+    }
+
+    /// Counts a call of the process, which may crash instead. Applications may act before the call.
     fn step(&mut self) -> io::Result<()> {
-        if self.crashes_left > 0 && !self.is_calm {
-            self.steps_left = self.steps_left.saturating_sub(1);
-            self.has_crashed |= self.steps_left == 0;
+        self.plan.count_call();
+        if self.doubles_calls {
+            self.plan.count_call();
+        }
+        if !self.has_crashed {
+            self.run_due_events();
         }
         if self.has_crashed {
             self.print(|| "crashed".to_owned());
             return Err(io::Error::other("crashed"));
         }
-        if !self.is_calm && self.actions_left > 0 && self.rng.one_in(10) {
-            self.actions_left -= 1;
+        Ok(())
+    }
+
+    fn run_due_events(&mut self) {
+        if self.is_calm {
+            return;
+        }
+        self.has_crashed |= self.plan.take_crash();
+        while self.plan.take_action() {
             // Where the patterns do not match rotated names, the process must know a file before it is renamed,
             // and a file that is open at this moment may be open for a moment only.
             self.act(self.matches_rotated);
         }
-        Ok(())
+    }
+
+    fn recover_from_crash(&mut self, is_power_failure: bool) {
+        self.lose_journal(is_power_failure);
+        if is_power_failure {
+            self.lose_unsynced_lines();
+        }
+        // A request takes less time than a process needs to start.
+        self.carry_out_late_uploads();
+
+        self.has_crashed = false;
+        for file in &mut self.files {
+            // The process may have crashed before it wrote down what it saw.
+            file.was_seen = false;
+            file.read = 0..0;
+            file.checked = 0..0;
+        }
+        self.excuse_unrecorded_erasures(is_power_failure);
+        for worker in &mut self.workers {
+            worker.was_noticed = false;
+        }
+        if let Some(copying) = &mut self.copying {
+            // The new process does not know which files are being copied, so the copy ends soon.
+            copying.begun_ms = 0;
+        }
     }
 
     /// Applies a crash to the journal: a power failure loses a part of the unsynced bytes. The last line may be
@@ -468,7 +530,12 @@ impl State {
 
     /// Whether the first bytes of a file have been compared. For a long file, that takes a while.
     fn has_compared(&mut self, file: usize, end: u64) -> bool {
-        let ends_ms = self.now_ms + self.rng.draw() % 4_000;
+        let ends_ms = self.now_ms
+            + self
+                .plan
+                .numbers(Purpose::Comparison, [file as u64, end])
+                .draw()
+                % 4_000;
         self.now_ms >= *self.comparisons.entry((file, end)).or_insert(ends_ms)
     }
 

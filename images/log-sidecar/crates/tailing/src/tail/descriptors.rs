@@ -340,9 +340,10 @@ impl<D: Disk> Tail<D> {
         {
             let bytes = unidentified.stat.size.max(unidentified.found.stat.size);
             self.incidents
-                .count_loss(&self.journal, &path, Cause::Gone, bytes);
+                .count_loss(&self.journal, inode, &path, Cause::Gone, bytes);
             if unidentified.stat.inode == inode {
-                self.incidents.report(Incident::DeletedWhileClosed, &path);
+                self.incidents
+                    .report_of(Incident::DeletedWhileClosed, inode, &path);
             }
         }
     }

@@ -503,7 +503,8 @@ impl<D: Disk> Tail<D> {
         let sequence = self.order_before_original(&found, sequence, now);
         self.update_lists(now);
         if self.begins_like_known_log(&found, &file) || self.repeats.is_in(file.as_ref()) {
-            self.incidents.report(Incident::SavedAgain, &found.path);
+            self.incidents
+                .report_of(Incident::SavedAgain, inode, &found.path);
         }
 
         let written_at: WallMs = found.stat.modified_at.convert();

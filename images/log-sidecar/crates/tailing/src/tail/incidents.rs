@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-#[cfg(test)]
-use std::path::PathBuf;
 
 use tracing::{error, info, warn};
 
@@ -35,7 +33,7 @@ pub(super) struct Incidents {
     /// The files and offsets that [`Incidents::report_unverified`] has counted.
     unverified: BTreeSet<(Inode, u64)>,
     #[cfg(test)]
-    reported: Vec<(Option<Incident>, PathBuf)>,
+    reported: Vec<(Option<Incident>, Inode)>,
 }
 
 impl Incidents {
@@ -61,15 +59,24 @@ impl Incidents {
     }
 
     #[cfg(test)]
-    pub(super) fn reported(&self) -> &[(Option<Incident>, PathBuf)] {
+    pub(super) fn reported(&self) -> &[(Option<Incident>, Inode)] {
         &self.reported
+    }
+
+    /// Counts an incident of a known file.
+    #[cfg_attr(
+        not(test),
+        expect(unused_variables, reason = "only the simulation needs the inode")
+    )]
+    pub(super) fn report_of(&mut self, incident: Incident, inode: Inode, path: &Path) {
+        #[cfg(test)]
+        self.reported.push((Some(incident), inode));
+        self.report(incident, path);
     }
 
     /// Counts an incident, and logs it with the path of its file.
     pub(super) fn report(&mut self, incident: Incident, path: &Path) {
         *self.counts.entry(incident).or_default() += 1;
-        #[cfg(test)]
-        self.reported.push((Some(incident), path.to_owned()));
 
         let path = path.display();
         match incident {
@@ -94,12 +101,23 @@ impl Incidents {
     /// Counts a file that is saved from `offset`, although the store may have these lines. Each case counts once.
     pub(super) fn report_unverified(&mut self, inode: Inode, offset: u64, path: &Path) {
         if self.unverified.insert((inode, offset)) {
-            self.report(Incident::SavedAgain, path);
+            self.report_of(Incident::SavedAgain, inode, path);
         }
     }
 
     /// Counts and reports lost bytes of the file that was at `path`.
-    pub(super) fn count_loss(&mut self, journal: &Journal, path: &Path, cause: Cause, bytes: u64) {
+    #[cfg_attr(
+        not(test),
+        expect(unused_variables, reason = "only the simulation needs the inode")
+    )]
+    pub(super) fn count_loss(
+        &mut self,
+        journal: &Journal,
+        inode: Inode,
+        path: &Path,
+        cause: Cause,
+        bytes: u64,
+    ) {
         if bytes == 0 {
             return;
         }
@@ -111,7 +129,7 @@ impl Incidents {
             bytes: total_bytes,
         });
         #[cfg(test)]
-        self.reported.push((None, path.to_owned()));
+        self.reported.push((None, inode));
 
         let path = path.display();
         let cause = cause.as_str();

@@ -179,8 +179,11 @@ impl<D: Disk> Tail<D> {
                 .is_some_and(|it| it.check_when_closed(&log.generation.path))
         {
             let path = log.generation.path.clone();
-            self.incidents
-                .report(Incident::ClosedWithUnknownWriters, &path);
+            self.incidents.report_of(
+                Incident::ClosedWithUnknownWriters,
+                log.generation.inode,
+                &path,
+            );
         }
     }
 

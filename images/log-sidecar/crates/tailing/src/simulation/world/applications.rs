@@ -14,19 +14,37 @@ const DIR: &str = "/logs";
 /// Where rotated logs are, if the application moves them.
 const ROTATED_DIR: &str = "/logs/old";
 /// A file that is written anew from time to time. Its first and its last kilobyte are always the same.
-const REPORT: &str = "/logs/r.log";
+pub(in crate::simulation) const REPORT: &str = "/logs/r.log";
 /// A copy is emptied after this time at the latest.
 const COPY_MS: u64 = 8_000;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum ReportChange {
+    Touch,
+    Rotate,
+    Rewrite,
+    Replace,
+}
 
 impl State {
     /// An application writes, or something happens to its files.
     pub(super) fn act(&mut self, rotates: bool) {
+        self.begin_event();
         if self.has_report && self.rng.one_in(8) {
-            return self.change_report(rotates);
+            let change = *self.rng.pick(&[
+                ReportChange::Touch,
+                ReportChange::Rotate,
+                ReportChange::Rewrite,
+                ReportChange::Replace,
+            ]);
+            self.scenario.push((self.now_ms, format!("{change:?}")));
+            return self.change_report(change, rotates);
         }
         let name = *self.rng.pick(&["a.log", "b.log"]);
         let path = Path::new(DIR).join(name);
         let action = if rotates { self.rng.below(20) } else { 20 };
+        self.scenario
+            .push((self.now_ms, format!("{action} {name}")));
         if action < 4 {
             let name = ["rotate", "copy", "finish copy", "compress"][action];
             self.print(|| format!("{name} {}", path.display()));
@@ -58,6 +76,7 @@ impl State {
             born_at: WallNs::new(born_ns),
         };
         self.print(|| format!("file {index} is {} at {}", inode.number, path.display()));
+        self.record.note_text(inode, &text);
         self.files.push(SimInode::new(inode, text, self.now_ms));
         self.paths.insert(path.to_owned(), index);
         index
@@ -83,7 +102,7 @@ impl State {
         })
     }
 
-    fn write(&mut self, path: &Path) {
+    pub(super) fn write(&mut self, path: &Path) {
         let index = match self.paths.get(path) {
             Some(index) => *index,
             None => self.create(path, Vec::new()),
@@ -117,7 +136,7 @@ impl State {
             if file.links == 0 {
                 self.record.endangered.insert(line.clone(), self.now_ms);
             }
-            self.record.written.insert(line);
+            self.record.note_text(file.inode, line.as_bytes());
         }
 
         // Mapped memory is written to without changing the time of the file.
@@ -142,12 +161,12 @@ impl State {
 
     /// Writes the report anew, or changes its time only. The lines of the old report may be lost if it keeps no
     /// name.
-    fn change_report(&mut self, rotates: bool) {
+    pub(super) fn change_report(&mut self, change: ReportChange, rotates: bool) {
         let path = Path::new(REPORT);
         let old = self.paths.get(path).copied();
-        let action = self.rng.below(4);
+
         if let Some(index) = old
-            && action == 0
+            && change == ReportChange::Touch
         {
             self.print(|| format!("touch file {index}"));
             let file = &mut self.files[index];
@@ -158,7 +177,7 @@ impl State {
 
         let text = self.new_report();
         // Under a name that no pattern matches, the old report might never be found.
-        if old.is_some() && action == 1 && rotates && self.matches_rotated {
+        if old.is_some() && change == ReportChange::Rotate && rotates && self.matches_rotated {
             self.rotate(path);
             self.create(path, text);
             return;
@@ -169,9 +188,10 @@ impl State {
             return;
         };
         self.erase(index, 0);
-        if action == 2 {
+        if change == ReportChange::Rewrite {
             let file = &mut self.files[index];
             let modified_ms = self.now_ms.max(file.modified_ms + 1);
+            self.record.note_text(file.inode, &text);
             file.replace(text, modified_ms);
             file.is_touched = false;
         } else {
@@ -198,12 +218,12 @@ impl State {
 
         self.line_count += 1;
         self.print(|| format!("report {}", lines.join(", ")));
-        self.record.written.extend(lines);
+
         text.into_bytes()
     }
 
     /// Renames `a.log` to `a.log.1`, and all older logs.
-    fn rotate(&mut self, path: &Path) {
+    pub(super) fn rotate(&mut self, path: &Path) {
         let Some(index) = self.paths.get(path).copied() else {
             return;
         };
@@ -233,7 +253,7 @@ impl State {
     }
 
     /// Begins what logrotate calls `copytruncate`.
-    fn copy(&mut self, path: &Path) {
+    pub(super) fn copy(&mut self, path: &Path) {
         let Some(index) = self.paths.get(path).copied() else {
             return;
         };
@@ -263,8 +283,7 @@ impl State {
     /// longer while the process may still crash, because a new process could not determine which file it was copied
     /// from.
     pub(super) fn continue_copy(&mut self) {
-        let may_take_longer =
-            self.crashes_left == 0 && self.matches_rotated && !self.is_calm && self.rng.one_in(2);
+        let may_take_longer = self.crashes_left == 0 && self.matches_rotated && self.rng.one_in(2);
         match &mut self.copying {
             Some(copying) if may_take_longer && self.now_ms - copying.begun_ms < COPY_MS => {
                 copying.is_compared = copying.is_found;
@@ -286,7 +305,7 @@ impl State {
     }
 
     /// Replaces a rotated log by a compressed file with the same content.
-    fn compress(&mut self) {
+    pub(super) fn compress(&mut self) {
         let is_rotated = |path: &Path| {
             path.extension()
                 .is_some_and(|extension| extension != "log" && extension != "gz")
@@ -312,7 +331,7 @@ impl State {
     }
 
     /// Decompresses a file and compresses it again. Like gzip, both steps keep the time of the last write.
-    fn compress_again(&mut self) {
+    pub(super) fn compress_again(&mut self) {
         let is_compressed =
             |path: &Path| path.extension().is_some_and(|extension| extension == "gz");
         let Some((path, index)) = self
@@ -344,9 +363,13 @@ impl State {
 
     /// Deletes an old file that the process has open, so that nothing is lost. A crash would lose it.
     pub(super) fn delete(&mut self) {
-        if !self.rng.one_in(20) {
-            return;
+        self.begin_event();
+        if self.rng.one_in(20) {
+            self.delete_rotated();
         }
+    }
+
+    pub(super) fn delete_rotated(&mut self) {
         let is_old = |path: &Path| path.extension().is_some_and(|extension| extension != "log");
         let Some((path, index)) = self
             .paths

@@ -43,7 +43,7 @@ impl Reader for SimStore {
         is_wanted: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<Vec<Listed>, Failure> {
         let mut state = self.0.state();
-        if !state.is_calm && state.rng.one_in(200) {
+        if !state.is_calm && state.faults.one_in(200) {
             return Err(Failure::unavailable("refused"));
         }
         let prefix = format!("{dir}/");

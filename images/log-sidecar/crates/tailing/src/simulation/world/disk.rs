@@ -217,7 +217,7 @@ impl Medium for SimMedium {
         let mut state = self.0.state();
         // A crash leaves the old lines or the new ones.
         let result = state.step();
-        if result.is_ok() || state.rng.one_in(2) {
+        if result.is_ok() || state.faults.one_in(2) {
             state.unsynced_journal.clear();
             state.synced_journal = lines;
         }

@@ -26,6 +26,7 @@ impl World {
         if state.outage.is_some() {
             return;
         }
+        state.begin_event();
         state.finish_copy();
         let path = Path::new("/logs/last.log");
         let file = state.create(path, Vec::new());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Bug, World};
+use super::{Bug, Crash, World};
 use crate::object::Label;
 use crate::store::{Failure, Store, Stored};
 
@@ -27,14 +27,21 @@ impl Store for SimStore {
             .step()
             .map_err(|error| Failure::unavailable(error.to_string()))?;
         state.require_store()?;
-        if state.rng.one_in(4) {
+        if let Some(crash) = state.upload_crash.take() {
+            if crash == Crash::AfterUpload {
+                state.late_uploads.push((key, object.clone()));
+            }
+            state.has_crashed = true;
+            return Err(Failure::unavailable("crashed"));
+        }
+        if state.faults.one_in(4) {
             state.carry_out_late_uploads();
         }
 
         let fault = if state.is_calm {
             9
         } else {
-            state.rng.below(10)
+            state.faults.below(10)
         };
         let exists = state.objects.contains_key(&key);
         match fault {
@@ -62,7 +69,7 @@ impl Store for SimStore {
             .step()
             .map_err(|error| Failure::unavailable(error.to_string()))?;
         state.require_store()?;
-        if !state.is_calm && state.rng.one_in(10) {
+        if !state.is_calm && state.faults.one_in(10) {
             return Err(Failure::unavailable("refused"));
         }
         Ok(state.read_object(key)?.map(|object| Stored {

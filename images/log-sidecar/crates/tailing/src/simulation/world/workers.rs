@@ -36,6 +36,7 @@ impl State {
     /// Lets each worker write about twice a minute. Sometimes another program deletes a worker's log.
     pub(super) fn run_workers(&mut self) {
         for number in 0..self.workers.len() {
+            self.begin_event();
             let file = self.workers[number].file;
             let path = self.workers[number].path.clone();
             if self.rng.one_in(30) {
