@@ -219,6 +219,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'scatter_gather_requests_total{job="down",outcome="merge_failed"}', values: 0+1x30}
+      - {series: 'scatter_gather_requests_total{job="rare",outcome="merge_failed"}', values: 0+1x30}
+      - {series: 'scatter_gather_requests_total{job="rare",outcome="ok"}', values: 0+99x30}
       - {series: 'scatter_gather_requests_total{job="once",outcome="merge_failed"}', values: 0x4 1x25}
       - {series: 'scatter_gather_requests_total{job="typos",route="/a",outcome="failed"}', values: 0+1x30}
       - {series: 'scatter_gather_shards_total{job="typos",route="/a",status="declined"}', values: 0+1x30}

@@ -76,7 +76,11 @@ groups:
           runbook_url: docs/alerts.md#scattergathersharddown
 
       - alert: ScatterGatherMergeFails
-        expr: increase(scatter_gather_requests_total{outcome="merge_failed"}[2m]) > 0
+        # As in the status, failures are lasting from a tenth of the requests on.
+        expr: |
+          (increase(scatter_gather_requests_total{outcome="merge_failed"}[2m]) > 0)
+          >= ignoring (outcome) group_left
+          0.1 * sum without (outcome) (increase(scatter_gather_requests_total[2m]))
         for: 3m
         labels: {severity: critical}
         annotations:

@@ -182,6 +182,16 @@ impl Health {
         self.readiness() != Status::Fail || self.ever_ready.load(Ordering::Relaxed)
     }
 
+    /// Whether the container has lost its network.
+    pub fn has_lost_network(&self) -> bool {
+        self.network_lost.load(Ordering::Relaxed)
+    }
+
+    /// Whether a thread has missed its heartbeat.
+    pub fn has_stalled_thread(&self) -> bool {
+        !self.heartbeats.stalled(Instant::now()).is_empty()
+    }
+
     /// Returns the reasons why `/livez` fails. The list is empty if the process is alive.
     pub fn stalled(&self, now: Instant) -> Vec<String> {
         if self.lifecycle.state() == State::Failed {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::facts::growth::Growth;
 use crate::facts::{Facts, Level};
 
 /// How long the status waits for the facts.
@@ -19,6 +20,7 @@ type Source = Arc<dyn Fn(&mut Facts) + Send + Sync>;
 #[derive(Default)]
 pub struct FactSources {
     sources: Mutex<Vec<Source>>,
+    growth: Arc<Growth>,
     /// Held while the sources run, so that a source that hangs takes only one thread.
     running: Arc<tokio::sync::Mutex<()>>,
 }
@@ -48,8 +50,11 @@ impl FactSources {
     async fn run_sources(&self) -> Option<Facts> {
         let sources = self.sources.lock().clone();
         let running = Arc::clone(&self.running).lock_owned().await;
+        let mut facts = Facts {
+            growth: Arc::clone(&self.growth),
+            ..Facts::default()
+        };
         let task = tokio::task::spawn_blocking(move || {
-            let mut facts = Facts::default();
             for source in sources {
                 source(&mut facts);
             }

@@ -3,7 +3,10 @@
 //! `/mgmt/v1/status` returns the facts as `service`. `ctl status` and the web UI show them in the same way for all
 //! images. The texts are human-readable and may change with each version; scripts can rely on the levels.
 
-use std::time::Duration;
+pub(crate) mod growth;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use settings::secret::redact_text;
@@ -12,6 +15,8 @@ use settings::secret::redact_text;
 const ROWS_MAX: usize = 50;
 /// Most characters of a text.
 const CHARS_MAX: usize = 400;
+/// How many of them come from the end of a longer text.
+const END_CHARS: usize = 100;
 
 /// How much attention a fact needs. The most urgent level sorts first.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
@@ -41,6 +46,46 @@ pub struct Facts {
     pub facts: Vec<Fact>,
     /// Tables, which are shown after the single facts.
     pub tables: Vec<Table>,
+    /// Shared by all facts of a process.
+    #[serde(skip)]
+    pub(crate) growth: Arc<growth::Growth>,
+}
+
+/// Declares a counter of lost or folded data. Any increase is a finding for [`event_lifetime`].
+#[derive(Clone, Copy, Debug)]
+pub struct Loss {
+    /// The name of the finding.
+    pub name: &'static str,
+    /// The level of the finding.
+    pub level: Level,
+    /// What is counted. It follows the number, as in `3 spans were lost`.
+    pub what: &'static str,
+    /// What to do.
+    pub remedy: &'static str,
+}
+
+impl Loss {
+    /// A loss that is a [`Level::Warning`].
+    #[must_use]
+    pub const fn warning(name: &'static str, what: &'static str, remedy: &'static str) -> Self {
+        Self {
+            name,
+            level: Level::Warning,
+            what,
+            remedy,
+        }
+    }
+
+    /// A loss that is [`Level::Trouble`].
+    #[must_use]
+    pub const fn trouble(name: &'static str, what: &'static str, remedy: &'static str) -> Self {
+        Self {
+            name,
+            level: Level::Trouble,
+            what,
+            remedy,
+        }
+    }
 }
 
 /// A problem of the service, and what an operator can do about it.
@@ -152,6 +197,33 @@ impl Facts {
         self.findings.insert(position, finding);
     }
 
+    /// Adds the total of a loss, unless it is 0.
+    pub fn count(&mut self, loss: Loss, total: u64) {
+        self.count_with_error(loss, total, "");
+    }
+
+    /// Like [`count`](Self::count), for a loss whose last error is known.
+    pub fn count_with_error(&mut self, loss: Loss, total: u64, last_error: &str) {
+        let level = loss.level.when(self.has_grown(loss.what, total));
+        if total > 0 {
+            let colon = if last_error.is_empty() { "" } else { ": " };
+            self.report(
+                level,
+                loss.name,
+                &format!("{total} {}{colon}{last_error}", loss.what),
+                loss.remedy,
+            );
+        }
+    }
+
+    /// Whether a counter has increased within [`event_lifetime`]. Each status must ask, so that the time is known.
+    #[must_use]
+    pub fn has_grown(&self, counter: &str, total: u64) -> bool {
+        self.growth
+            .last(counter, total, Instant::now())
+            .is_some_and(|at| at.elapsed() < event_lifetime())
+    }
+
     /// Adds a fact. Passwords in URLs are hidden, and a long value is cut.
     fn add(&mut self, level: Level, name: &str, value: &str) {
         self.level = self.level.min(level);
@@ -225,13 +297,19 @@ pub fn event_lifetime() -> Duration {
     settings::for_tests::fixed_time("EVENT_LIFETIME", Duration::from_mins(5))
 }
 
-/// Hides the passwords in a text, puts it on one line and limits its length.
+/// Hides the passwords in a text, puts it on one line and limits its length. The end stays, because an error
+/// has its cause or its suggestion there.
 fn presentable(text: &str) -> String {
     let text = redact_text(text).replace(['\n', '\r', '\t'], " ");
-    match text.char_indices().nth(CHARS_MAX) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text,
+    let length = text.chars().count();
+    if length <= CHARS_MAX {
+        return text;
     }
+    let start = text.chars().take(CHARS_MAX - END_CHARS);
+    start
+        .chain(['…'])
+        .chain(text.chars().skip(length - END_CHARS))
+        .collect()
 }
 
 /// Writes a duration in its two largest units, such as `3m20s`.
@@ -286,7 +364,10 @@ mod tests {
 
     #[test]
     fn texts_have_no_password_no_line_break_and_a_limited_length() {
-        let text = format!("redis://app:secret@db\nfailed {}", "ä".repeat(1000));
+        let text = format!(
+            "redis://app:secret@db\nfailed {}; did you mean timeout?",
+            "ä".repeat(1000)
+        );
         let mut table = Table::new("Servers", &["Server"], &[]);
         table.add(Level::Ok, &[&text]);
         let mut facts = Facts::default();
@@ -295,6 +376,7 @@ mod tests {
 
         for shown in [&facts.facts[0].value, &facts.tables[0].rows[0].cells[0]] {
             assert!(shown.starts_with("redis://***@db failed ää"), "{shown}");
+            assert!(shown.ends_with("did you mean timeout?"), "{shown}");
             assert_eq!(shown.chars().count(), CHARS_MAX + 1);
         }
     }

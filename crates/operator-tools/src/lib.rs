@@ -27,6 +27,7 @@ pub mod replicate;
 mod wrapped;
 
 pub mod facts;
+pub mod outcomes;
 mod tools;
 pub mod verdict;
 

@@ -92,12 +92,14 @@ fn add_checks(parts: &ApiParts, facts: &mut Facts) {
 fn add_process(parts: &ApiParts, facts: &mut Facts) {
     let stalled = parts.health.stalled(Instant::now());
     if !stalled.is_empty() {
-        facts.report(
-            Level::Trouble,
-            "liveness",
-            &stalled.join(", "),
-            FIND_THE_HANG,
-        );
+        let remedy = if parts.health.has_lost_network() {
+            "recreate this container, and set --exit-on-network-loss with a restart policy"
+        } else if parts.health.has_stalled_thread() {
+            FIND_THE_HANG
+        } else {
+            READ_THE_LOG
+        };
+        facts.report(Level::Trouble, "liveness", &stalled.join(", "), remedy);
     }
 
     let is_late =

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use cache_protocol::Protocol;
 use management::LoggedReasons;
+use management::outcomes::{Outcomes, Problem, Setback};
 use parking_lot::Mutex;
 use resolver::Name;
 use routing::config::PoolConfig;
@@ -47,6 +48,9 @@ pub(crate) struct ServerLink {
     failing: Mutex<Option<Failing>>,
     /// Whether Sentinel or the cluster has stopped naming this server as a primary.
     is_replaced: AtomicBool,
+    /// The replies that were errors of the server.
+    replies: Outcomes,
+    error_replies: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -71,6 +75,8 @@ impl ServerLink {
             logged_refusals: Mutex::default(),
             failing: Mutex::default(),
             is_replaced: AtomicBool::new(false),
+            replies: Outcomes::default(),
+            error_replies: AtomicU64::new(0),
         }
     }
 
@@ -136,6 +142,13 @@ impl ServerLink {
     /// Why the server fails. `None` if it has replied since its last failure.
     pub(crate) fn failure_reason(&self) -> Option<String> {
         Some(describe(&self.failing.lock().as_ref()?.error))
+    }
+
+    /// Judges the errors among the server's replies, of which there were `replies` in all.
+    pub(crate) fn assess_replies(&self, replies: u64) -> Option<Problem> {
+        self.replies
+            .set_succeeded(replies.saturating_sub(self.error_replies.load(Relaxed)));
+        self.replies.assess()
     }
 
     pub(crate) fn is_failing(&self) -> bool {
@@ -216,6 +229,21 @@ impl ServerHooks for ServerLink {
         let detail = reply[1..].trim_ascii_end().escape_ascii().to_string();
         self.note_failure(&ServerError::new(Failure::Rejected, detail), None);
         self.request_discovery();
+    }
+
+    fn could_not_serve(&self, reply: &[u8]) {
+        let remedy = if reply.starts_with(b"-OOM") {
+            "raise the server's `maxmemory`, set a `maxmemory-policy`, or delete keys"
+        } else {
+            "read the server's log"
+        };
+        self.error_replies.fetch_add(1, Relaxed);
+        self.replies.record(
+            Setback::Failed,
+            "replied with an error",
+            &String::from_utf8_lossy(reply[1..].trim_ascii_end()),
+            remedy,
+        );
     }
 
     fn ejected(&self) {

@@ -14,6 +14,7 @@ use std::io::{self, Read, Write};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
+use management::facts::{Facts, Loss};
 use management::{Handle, NamedMutex};
 use nix::fcntl::{self, SpliceFFlags};
 use parking_lot::Condvar;
@@ -48,6 +49,9 @@ pub(crate) struct Tee {
 struct State {
     waiting: VecDeque<Chunk>,
     waiting_bytes: usize,
+    /// How often output could not be passed on, and why the last time.
+    failed_writes: u64,
+    write_error: String,
     /// Bytes of each stream that were dropped from `waiting` since the last lines were made.
     dropped: [u64; 2],
     /// Everything that the program has printed since [`Tee::begin_capture`].
@@ -150,7 +154,15 @@ impl Tee {
             self.keep(stream, buffer[..length].to_vec());
             // Closing the pipe lets the program notice a closed output, as it would without this process. After other
             // errors, such as a full disk, the program goes on.
-            match write_chunk(route, &buffer[..length]) {
+            let written = write_chunk(route, &buffer[..length]);
+            if let Err(error) = &written
+                && error.kind() != io::ErrorKind::BrokenPipe
+            {
+                let mut state = self.state.lock();
+                state.failed_writes += 1;
+                state.write_error = error.to_string();
+            }
+            match written {
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
                 Err(error) if !has_failed => {
                     // The program starts before the log does, and a later failure must be reported then.
@@ -161,6 +173,17 @@ impl Tee {
                 Ok(()) => has_failed = false,
             }
         }
+    }
+
+    /// Reports lost output.
+    pub(crate) fn describe(&self, facts: &mut Facts) {
+        const LOST: Loss = Loss::trouble(
+            "output",
+            "writes of the program's output failed",
+            "repair the destination of stdout and stderr, such as a full disk",
+        );
+        let state = self.state.lock();
+        facts.count_with_error(LOST, state.failed_writes, &state.write_error);
     }
 
     /// Keeps the first `length` bytes of a buffer. A full buffer is exchanged for another one, which saves a copy.

@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use management::outcomes::{Outcomes, Setback};
 use management::{Latency, NamedMutex};
 use parking_lot::{Mutex, MutexGuard};
 use raft_leases::{AtomicBoottime, Boottime, FencingToken};
@@ -87,6 +88,8 @@ pub struct Counters {
     pub renewed: AtomicU64,
     /// Failed renewals.
     pub not_renewed: AtomicU64,
+    /// The recent renewals, for the status.
+    pub renewals: Outcomes,
     /// Time that the backend takes for a renewal.
     pub renewal_latency: Latency,
 }
@@ -239,6 +242,7 @@ impl Agent {
 
         match result {
             Ok(grant) => {
+                self.counters.renewals.succeed();
                 self.refuse_if_withdrawn(claim)?;
                 let held_lease = if !is_held_here && self.leads_elsewhere(&grant.lease) {
                     lease_held_elsewhere(grant)
@@ -258,6 +262,15 @@ impl Agent {
             }
             Err(failure) => {
                 self.counters.not_renewed.fetch_add(1, Ordering::Relaxed);
+                if failure.is_store_failure() {
+                    let remedy = "check the latency of the backend and the network to it, or use a longer TTL";
+                    self.counters.renewals.record(
+                        Setback::Failed,
+                        "a renewal failed",
+                        &failure.to_string(),
+                        remedy,
+                    );
+                }
                 if matches!(failure, Failure::Lost(_)) {
                     self.end_lost_lease(claim);
                 }

@@ -35,12 +35,8 @@ pub(crate) struct Snapshot {
     /// Lost bytes by cause.
     pub(crate) lost: Vec<(&'static str, u64)>,
     pub(crate) incidents: BTreeMap<Incident, u64>,
-    /// Since when no file matches a pattern. Files that matched earlier may still be followed.
-    pub(crate) unmatched_since: Option<Instant>,
-    /// When bytes were last lost.
-    pub(crate) lost_at: Option<Instant>,
-    /// When a file was last removed before it could be opened.
-    pub(crate) missed_at: Option<Instant>,
+    /// The patterns that match no file, and since when. Files that matched earlier may still be followed.
+    pub(crate) unmatched: BTreeMap<String, Instant>,
     /// Whether a drain has put off the next search until its uploads are done. The drain cannot end before that search.
     pub(crate) is_search_postponed: bool,
     /// Why uploads fail.
@@ -66,25 +62,6 @@ impl Counters {
 // === impl Snapshot ===
 
 impl Snapshot {
-    /// Stores the totals of losses, and notes the time if they have grown.
-    pub(crate) fn set_losses(
-        &mut self,
-        lost: Vec<(&'static str, u64)>,
-        incidents: &BTreeMap<Incident, u64>,
-    ) {
-        let previous_bytes = self.lost_bytes();
-        self.lost = lost;
-        if self.lost_bytes() > previous_bytes {
-            self.lost_at = Some(Instant::now());
-        }
-
-        let previous_missed = self.count(Incident::Missed);
-        self.incidents.clone_from(incidents);
-        if self.count(Incident::Missed) > previous_missed {
-            self.missed_at = Some(Instant::now());
-        }
-    }
-
     pub(crate) fn lost_bytes(&self) -> u64 {
         self.lost.iter().map(|(_, bytes)| bytes).sum()
     }

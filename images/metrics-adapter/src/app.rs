@@ -1,6 +1,7 @@
 //! Starts, watches and stops all parts of the process as the configuration says.
 
 mod inputs;
+mod losses;
 mod reload;
 mod status;
 #[cfg(test)]

@@ -24,6 +24,7 @@ use std::time::{Duration, Instant};
 
 use exposition::Family;
 use jmx_rules::RuleCounters;
+use management::outcomes::{Outcomes, Setback};
 use management::{LoggedReasons, NamedMutex};
 use parking_lot::MutexGuard;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -103,6 +104,8 @@ pub struct Counters {
     pub shared: AtomicU64,
     /// Series left out because there were too many.
     pub dropped: AtomicU64,
+    /// The recent scrapes, for the status.
+    pub outcomes: Outcomes,
 }
 
 /// Data that an input shares with others, or takes over from the input that it replaces.
@@ -367,8 +370,10 @@ impl Pulled {
                 }
             }
         };
-        if result.is_err() && !is_failure_counted {
-            self.count_failure();
+        match &result {
+            Ok(_) => self.counters().outcomes.succeed(),
+            Err(_) if is_failure_counted => {}
+            Err(failure) => self.count_failure(&failure.0),
         }
 
         self.finish(result, start.elapsed());
@@ -378,7 +383,7 @@ impl Pulled {
 
     /// Shows the input as failing while its scrape continues.
     fn report_overdue(&self, took: Duration) {
-        self.count_failure();
+        self.count_failure(STILL_WAITING);
         let mut state = self.state();
         if state.logged_reasons.is_new(STILL_WAITING) {
             warn!(input = self.name(), "{STILL_WAITING}");
@@ -386,7 +391,13 @@ impl Pulled {
         state.last = Some((Err(Failure(STILL_WAITING.to_owned())), took));
     }
 
-    fn count_failure(&self) {
+    fn count_failure(&self, reason: &str) {
+        self.counters().outcomes.record(
+            Setback::Failed,
+            "a scrape failed",
+            reason,
+            self.config.kind.remedy(),
+        );
         let failures = &self.context.counters.failures;
         failures.fetch_add(1, Ordering::Relaxed);
     }

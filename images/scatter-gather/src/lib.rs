@@ -18,7 +18,6 @@ mod config;
 mod client;
 mod connection;
 mod decompress;
-mod last_failure;
 mod leaf;
 mod leaves;
 mod merge_container;

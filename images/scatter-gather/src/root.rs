@@ -30,16 +30,15 @@ use axum::http::{HeaderValue, Request, Response, StatusCode, header};
 use axum::response::IntoResponse;
 use http_body_util::BodyExt;
 use hyper::body::Frame;
-use management::facts::Level;
+use management::outcomes::{Outcomes, Setback};
 use management::{NamedMutex, Slot};
 use timestamps::MonotonicUs;
 
 use crate::config::Route;
-use crate::last_failure::LastFailure;
 use crate::load_budget::LoadBudget;
 use crate::trace::{Context, Exporter, Ids, Span};
 use cors::Cors;
-pub(crate) use counters::ShardCounters;
+pub(crate) use counters::{REPAIR_LEAVES, ShardCounters};
 pub(crate) use error_response::connection_limit_response;
 use error_response::{ErrorCode, ErrorResponse};
 pub(crate) use served_route::ServedRoute;
@@ -52,7 +51,7 @@ pub(crate) struct Root {
     pub(crate) load_budget: LoadBudget,
     /// Requests that were refused because the root was busy.
     pub(crate) refused: AtomicU64,
-    pub(crate) last_refusal: LastFailure,
+    pub(crate) admission: Outcomes,
     /// Bytes in the bodies of the requests that were accepted.
     pub(crate) bytes_in: AtomicU64,
     /// Bytes in the bodies of the responses to those requests.
@@ -86,7 +85,7 @@ impl Root {
             in_flight_max,
             load_budget,
             refused: AtomicU64::new(0),
-            last_refusal: LastFailure::default(),
+            admission: Outcomes::default(),
             bytes_in: AtomicU64::new(0),
             bytes_out: Arc::default(),
             is_paused: AtomicBool::new(false),
@@ -182,6 +181,7 @@ impl Root {
         let handling = Box::pin(self.handle_route(served, request, begun, &trace));
         let response = handling
             .await
+            .inspect(|_| self.admission.succeed())
             .unwrap_or_else(|error| self.error_response(error));
         if trace.is_sampled() {
             let status = response.status().as_u16();
@@ -202,13 +202,14 @@ impl Root {
     fn error_response(&self, error: ErrorResponse) -> Response<Body> {
         if error.code == ErrorCode::Busy {
             self.refused.fetch_add(1, Relaxed);
-            let level = if error.exceeds_budget {
-                Level::Warning
+            let setback = if error.exceeds_budget {
+                Setback::Minor
             } else {
-                Level::Trouble
+                Setback::Failed
             };
-            self.last_refusal
-                .record(level, "a request was rejected", &error.detail);
+            let remedy = "raise that limit, add instances, or send fewer or smaller requests";
+            self.admission
+                .record(setback, "a request was rejected", &error.detail, remedy);
         }
         error.into_response()
     }

@@ -8,14 +8,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, anyhow, bail};
 use axum::http::{HeaderMap, HeaderValue};
-use management::facts::Level;
+use parking_lot::Mutex;
 use reqwest::Url;
 use retry_policy::RetryPolicy;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tracing::warn;
-
-use crate::last_failure::LastFailure;
 
 /// Maximum number of spans that wait for the collector. Further spans are dropped.
 const QUEUE: usize = 10_000;
@@ -90,7 +88,8 @@ pub(crate) struct Exporter {
     queue: mpsc::Sender<Span>,
     /// Spans that were lost, because the collector was too slow or could not be reached for too long.
     lost: Arc<AtomicU64>,
-    pub(crate) last_loss: Arc<LastFailure>,
+    /// Why the last of them was lost.
+    pub(crate) last_loss: Arc<Mutex<&'static str>>,
 }
 
 // === impl Ids ===
@@ -239,7 +238,7 @@ impl Exporter {
             .context("setting up the HTTP client for --otlp failed")?;
         let (queue, mut spans) = mpsc::channel(QUEUE);
         let lost = Arc::new(AtomicU64::new(0));
-        let last_loss = Arc::new(LastFailure::default());
+        let last_loss = Arc::new(Mutex::new(""));
         let exporter = Self {
             queue,
             lost: Arc::clone(&lost),
@@ -250,7 +249,7 @@ impl Exporter {
             while spans.recv_many(&mut batch, BATCH).await > 0 {
                 if !deliver(&client, &url, &message(&batch)).await {
                     lost.fetch_add(batch.len() as u64, Relaxed);
-                    last_loss.record(Level::Warning, "spans were lost", "the export failed");
+                    *last_loss.lock() = "the export failed";
                 }
                 batch.clear();
                 // The next batch is sent at once if it is full.
@@ -266,8 +265,7 @@ impl Exporter {
     pub(crate) fn send(&self, span: Span) {
         if self.queue.try_send(span).is_err() {
             self.lost.fetch_add(1, Relaxed);
-            self.last_loss
-                .record(Level::Warning, "spans were lost", "the queue is full");
+            *self.last_loss.lock() = "the queue is full";
         }
     }
 

@@ -40,7 +40,7 @@ pub(super) fn describe(pools: &[ServedPool], now: MonotonicUs, facts: &mut Facts
     }
     let suspects = servers.count(Level::Warning);
     if suspects > 0 {
-        let text = format!("{suspects} of {all} failed once since their last reply");
+        let text = format!("{suspects} of {all} had a failure recently");
         facts.report(
             Level::Warning,
             "unsteady servers",
@@ -198,6 +198,7 @@ fn health(
     replies: u64,
     recent_since: MonotonicUs,
 ) -> (Level, String) {
+    let problem = link.assess_replies(replies);
     if server.address.is_unknown_primary() {
         return (Level::Trouble, "not discovered yet".to_owned());
     }
@@ -214,10 +215,20 @@ fn health(
         return (Level::Trouble, "authentication failed".to_owned());
     }
     if !server.is_live() {
-        return (Level::Trouble, "ejected after failures".to_owned());
+        let reason = link.failure_reason().or(problem.map(|it| it.reason));
+        return (
+            Level::Trouble,
+            reason.map_or_else(
+                || "ejected after failures".to_owned(),
+                |reason| format!("ejected after failures: {reason}"),
+            ),
+        );
     }
     if let Some(reason) = link.failure_reason() {
         return (Level::Trouble, format!("keeps failing: {reason}"));
+    }
+    if let Some(problem) = problem {
+        return (problem.level, format!("{problem}; {}", problem.remedy));
     }
     match server.failures_in_a_row() {
         0 if replies == 0 => (Level::Ok, "not used yet".to_owned()),

@@ -35,6 +35,8 @@ pub(super) struct Health {
     /// Whether the last run of `--ready` has passed.
     is_ready: AtomicBool,
     live_failures: AtomicU32,
+    /// Since when the status has seen the program starting. A start that never ends is a lasting failure.
+    starting_since: Mutex<Option<Instant>>,
     live_error: Mutex<String>,
 }
 
@@ -54,6 +56,7 @@ impl Health {
             was_ready: AtomicBool::new(false),
             is_ready: AtomicBool::new(false),
             live_failures: AtomicU32::new(0),
+            starting_since: Mutex::default(),
             live_error: Mutex::default(),
         });
         // The checks have their own time limit, with a better message.
@@ -152,8 +155,19 @@ impl Health {
     fn describe_start(&self, facts: &mut Facts) {
         let Context { program, args, .. } = &*self.context;
         if program.pid().is_none() || *self.has_started.borrow() {
+            *self.starting_since.lock() = None;
             return;
         }
+        let waited = self
+            .starting_since
+            .lock()
+            .get_or_insert_with(Instant::now)
+            .elapsed();
+        let level = if waited < management::facts::event_lifetime() {
+            Level::Warning
+        } else {
+            Level::Trouble
+        };
         let flag = if args.startup.is_some() && !program.has_passed_check.load(Ordering::Relaxed) {
             "--startup"
         } else if args.restore.is_some() {
@@ -165,7 +179,7 @@ impl Health {
             "if this lasts, read the program's log, and check that {flag} fits the program"
         );
         facts.report(
-            Level::Warning,
+            level,
             "start",
             &format!("{flag} has not succeeded yet"),
             &remedy,

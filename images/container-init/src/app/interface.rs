@@ -125,6 +125,9 @@ impl Interface {
         if let Some(state) = state.clone() {
             handle.add_status(move |facts| state.describe(facts));
         }
+        if let Some(tee) = tee.cloned() {
+            handle.add_status(move |facts| tee.describe(facts));
+        }
         if let Some(Err(error)) = tee.map(|tee| tee.publish_to(handle.clone())) {
             tracing::warn!(%error, "starting a thread failed; `ctl logs` will not show the program's output");
         }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use management::facts::{Facts, Level, event_lifetime, rough_duration};
+use management::outcomes::{Outcomes, Setback};
 use management::secret;
 use parking_lot::Mutex;
 use processes::oom_kills;
@@ -24,6 +25,8 @@ pub(super) struct ProgramStatus {
     /// The command with its secrets. Empty for a sidecar, which reads it from the running process.
     command: Vec<String>,
     history: Mutex<History>,
+    /// Starts and crashes. Several crashes in five minutes are a crash loop.
+    runs: Outcomes,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -52,6 +55,7 @@ impl ProgramStatus {
             program,
             command: words.collect(),
             history: Mutex::default(),
+            runs: Outcomes::over(event_lifetime()),
         }
     }
 
@@ -60,6 +64,7 @@ impl ProgramStatus {
         let oom_kills = oom_kills();
         let mut history = self.history.lock();
         history.starts += 1;
+        self.runs.succeed();
         history.last_start = Some(Instant::now());
         history.oom_kills = oom_kills;
     }
@@ -73,6 +78,15 @@ impl ProgramStatus {
             tracing::error!(
                 "the program was killed because the container ran out of memory (OOM kill); raise its memory limit"
             );
+        }
+        if code != 0 {
+            let remedy = if is_out_of_memory {
+                "raise the container's memory limit"
+            } else {
+                READ_OUTPUT
+            };
+            self.runs
+                .record(Setback::Failed, "exited", &format!("code {code}"), remedy);
         }
         self.history.lock().last_exit = Some(Exit {
             code,
@@ -110,19 +124,19 @@ impl ProgramStatus {
             self.program.restarts.load(Ordering::Relaxed)
         };
         facts.note("restarts", &restarts.to_string());
-        if let Some(exit) = history.last_exit {
-            let is_recent_failure = exit.code != 0 && exit.at.elapsed() < event_lifetime();
-            let remedy = if exit.is_out_of_memory {
-                "raise the container's memory limit"
-            } else {
-                READ_OUTPUT
-            };
-            facts.report(
-                Level::Warning.when(is_recent_failure),
-                "last exit",
-                &exit.describe(),
-                remedy,
-            );
+        let problem = self.runs.assess();
+        let Some(exit) = history.last_exit else {
+            return;
+        };
+        match problem.filter(|_| exit.code != 0) {
+            Some(problem) if problem.level == Level::Trouble && restarts > 0 => {
+                let cause = format!("{}; the program keeps crashing", exit.describe());
+                facts.report(problem.level, "last exit", &cause, problem.remedy);
+            }
+            Some(problem) => {
+                facts.report(problem.level, "last exit", &exit.describe(), problem.remedy)
+            }
+            None => facts.note("last exit", &exit.describe()),
         }
     }
 
@@ -185,6 +199,27 @@ impl Exit {
 mod tests {
     use super::*;
     use crate::program::Parent;
+
+    #[test]
+    fn a_crash_loop_is_trouble_between_the_crashes_too() {
+        let status = ProgramStatus::new(Arc::new(Program::new(Parent::ThisProcess)), &[]);
+        status.started();
+        for level in [Level::Warning, Level::Warning, Level::Trouble] {
+            status.exited(1);
+            status.started();
+            let mut facts = Facts::default();
+            status.describe(&mut facts);
+            assert_eq!(
+                facts
+                    .findings
+                    .iter()
+                    .find(|it| it.name == "last exit")
+                    .unwrap()
+                    .level,
+                level
+            );
+        }
+    }
 
     #[test]
     fn a_crashed_program_is_trouble_and_its_command_has_no_secret() {

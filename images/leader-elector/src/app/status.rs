@@ -46,6 +46,7 @@ fn describe(agent: &Agent, facts: &mut Facts) {
         }
     }
     facts.note("leases held", &agent.held().to_string());
+    agent.counters().renewals.report("renewals", facts);
 
     let elections = backend.known_elections();
     if elections.is_empty() {

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use management::facts::{Facts, Level, Table, event_lifetime, rough_duration, rough_size};
+use management::facts::{Facts, Level, Loss, Table, rough_duration, rough_size};
 use tailing::tail::Incident;
 
 use super::Tailer;
+use crate::disk::local::NO_CONTENT;
 use crate::disk::mounts::is_anonymous_volume;
 use crate::stats::Snapshot;
 
@@ -18,6 +19,22 @@ const ROTATION_MAX: Duration = Duration::from_secs(3);
 
 pub(super) const REPAIR_STORE: &str = "check the store's address, credentials and free space, and keep the log files until they are saved";
 const KEEP_FILES_LONGER: &str = "keep rotated files longer, and let `path` match their names";
+
+const LOST: Loss = Loss::trouble(
+    "lost",
+    "bytes were lost; the log says why",
+    KEEP_FILES_LONGER,
+);
+const MISSED: Loss = Loss::trouble(
+    "missed",
+    "files were removed before they could be opened",
+    KEEP_FILES_LONGER,
+);
+const DELETED_WHILE_CLOSED: Loss = Loss::warning(
+    "deleted while closed",
+    "files were deleted while they were closed, so their last lines may be lost",
+    "raise the limit of open files (`ulimit -n`)",
+);
 
 /// Whether the store is a directory that the next container will not have. Mounts do not change while a container runs.
 pub(super) fn has_anonymous_store(tailer: &Tailer) -> bool {
@@ -58,7 +75,7 @@ pub(super) fn describe(tailer: &Tailer, facts: &mut Facts) {
     facts.note("saved", &saved);
     add_lag(&snapshot, tailer.config.spare.max_lag, facts);
     add_losses(&snapshot, facts);
-    add_files(&snapshot, &tailer.patterns.lock(), facts);
+    add_files(&snapshot, facts);
 }
 
 fn add_lag(snapshot: &Snapshot, max_lag: Duration, facts: &mut Facts) {
@@ -80,47 +97,32 @@ fn add_lag(snapshot: &Snapshot, max_lag: Duration, facts: &mut Facts) {
     facts.report(level, "lag", &lag, remedy);
 }
 
-/// Adds the totals since the start, which are findings only while they have grown recently.
 fn add_losses(snapshot: &Snapshot, facts: &mut Facts) {
-    let level = |at: Option<Instant>| {
-        Level::Trouble.when(at.is_some_and(|at| at.elapsed() < event_lifetime()))
-    };
-    let lost_bytes = snapshot.lost_bytes();
-    if lost_bytes > 0 {
-        let lost = format!(
-            "{} since the start; the log says why",
-            rough_size(lost_bytes)
-        );
-        facts.report(level(snapshot.lost_at), "lost", &lost, KEEP_FILES_LONGER);
-    }
-    let missed = snapshot.count(Incident::Missed);
-    if missed > 0 {
-        let text = format!("{missed} files were removed before they could be opened");
-        facts.report(
-            level(snapshot.missed_at),
-            "missed",
-            &text,
-            KEEP_FILES_LONGER,
-        );
-    }
+    facts.count(LOST, snapshot.lost_bytes());
+    facts.count(MISSED, snapshot.count(Incident::Missed));
+    facts.count(
+        DELETED_WHILE_CLOSED,
+        snapshot.count(Incident::DeletedWhileClosed),
+    );
 }
 
-fn add_files(snapshot: &Snapshot, patterns: &str, facts: &mut Facts) {
+fn add_files(snapshot: &Snapshot, facts: &mut Facts) {
     let files = snapshot.lag.files;
     let ignored = snapshot.lag.ignored_files;
-    let is_unmatched = snapshot
-        .unmatched_since
-        .is_some_and(|since| since.elapsed() > ROTATION_MAX);
-    if ignored == 0
-        && (files == 0 || is_unmatched)
-        && snapshot.has_searched
-        && snapshot.unread.is_empty()
-    {
-        let cause = format!("no log file matches {patterns}");
-        let remedy =
-            "mount the application's log volume in this container, or correct `path` and `exclude`";
-        facts.report(Level::Warning, "files", &cause, remedy);
-    } else {
+    let mut has_unmatched = false;
+    for (pattern, since) in &snapshot.unmatched {
+        if files + ignored == 0 || since.elapsed() > ROTATION_MAX {
+            let remedy = "mount the application's log volume in this container, or correct `path` and `exclude`";
+            facts.report(
+                Level::Warning,
+                "files",
+                &format!("no log file matches {pattern}"),
+                remedy,
+            );
+            has_unmatched = true;
+        }
+    }
+    if !has_unmatched {
         facts.note("files", &format!("{files} watched"));
     }
     if ignored > 0 {
@@ -143,7 +145,11 @@ fn add_files(snapshot: &Snapshot, patterns: &str, facts: &mut Facts) {
     }
     if let Some((path, reason)) = snapshot.unread.first_key_value() {
         let cause = format!("cannot read {}: {reason}", path.display());
-        let remedy = "make it readable for the user of this process, or exclude it";
+        let remedy = if reason.ends_with(NO_CONTENT) {
+            "let the application write a regular file, or exclude this one; docs/log-sidecar/stdout.md shows how to save stdout"
+        } else {
+            "make it readable for the user of this process, or exclude it"
+        };
         facts.report(Level::Trouble, "saving", &cause, remedy);
     }
 
@@ -157,22 +163,6 @@ fn add_files(snapshot: &Snapshot, patterns: &str, facts: &mut Facts) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_loss_is_trouble_until_it_is_old() {
-        let mut snapshot = Snapshot::default();
-        snapshot.set_losses(vec![("truncated", 7)], &[(Incident::Missed, 1)].into());
-        let mut facts = Facts::default();
-        add_losses(&snapshot, &mut facts);
-        assert_eq!((facts.level, facts.findings.len()), (Level::Trouble, 2));
-
-        snapshot.lost_at = Instant::now().checked_sub(event_lifetime());
-        snapshot.missed_at = snapshot.lost_at;
-        snapshot.set_losses(vec![("truncated", 7)], &[(Incident::Missed, 1)].into());
-        let mut facts = Facts::default();
-        add_losses(&snapshot, &mut facts);
-        assert_eq!((facts.level, facts.facts.len()), (Level::Ok, 2));
-    }
 
     #[test]
     fn a_lag_is_a_warning_first_and_trouble_beyond_max_lag() {

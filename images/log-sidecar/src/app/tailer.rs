@@ -37,8 +37,6 @@ pub(crate) struct Tailer {
     pub(super) changed: Condvar,
     /// A copy of the state for metrics and health checks, which cannot wait for `tail`.
     pub(crate) snapshot: NamedMutex<Snapshot>,
-    /// The paths of the logs since the last reload, for the status.
-    pub(super) patterns: Mutex<String>,
     /// Why uploads have failed since the last successful one.
     pub(super) upload_failures: Mutex<LoggedReasons>,
     pub(crate) counters: Counters,
@@ -53,11 +51,6 @@ pub(crate) struct Tailer {
     is_exiting: AtomicBool,
     /// Number of the current group of upload threads. See [`Tailer::adjust_priority`].
     pub(super) upload_group: AtomicU64,
-}
-
-fn list_patterns(config: &Config) -> String {
-    let patterns: Vec<&str> = config.logs.iter().map(|logs| logs.path.as_str()).collect();
-    patterns.join(", ")
 }
 
 // === impl Tailer ===
@@ -80,7 +73,6 @@ impl Tailer {
         );
         Ok(Self {
             rate_limiter: RateLimiter::new(config.spare.rate),
-            patterns: Mutex::new(list_patterns(&config)),
             config,
             store,
             journal,
@@ -162,11 +154,17 @@ impl Tailer {
         let mut snapshot = self.snapshot.lock();
         snapshot.lag = lag;
         snapshot.overdue_without_pauses = snapshot.pauses.subtract_from(lag.overdue, now.monotonic);
-        snapshot.set_losses(lost.into(), tail.incidents());
-        if tail.disk().has_matches() {
-            snapshot.unmatched_since = None;
-        } else {
-            snapshot.unmatched_since.get_or_insert_with(Instant::now);
+        snapshot.lost = lost.into();
+        snapshot.incidents.clone_from(tail.incidents());
+        let unmatched = tail.disk().unmatched();
+        snapshot
+            .unmatched
+            .retain(|pattern, _| unmatched.contains(pattern));
+        for pattern in unmatched {
+            snapshot
+                .unmatched
+                .entry(pattern)
+                .or_insert_with(Instant::now);
         }
         snapshot.has_searched = true;
     }
@@ -193,7 +191,6 @@ impl Tailer {
             .map(|(name, _)| name.to_owned())
             .collect();
 
-        *self.patterns.lock() = list_patterns(&new);
         let report = json!({"logs": new.logs.len()});
         let mut policy = Policy {
             raw: old.policy.raw,

@@ -37,6 +37,8 @@ const READ_AT_ONCE_BYTES: u64 = 256 * 1024;
 const NEIGHBOURS_MAX: usize = 10_000;
 /// Number of additional files to search for each file that matches a pattern: the file itself and its rotations.
 const NEIGHBOURS_PER_FILE: usize = 10;
+/// The end of the error for a device or a pipe.
+pub(crate) const NO_CONTENT: &str = "it has no content that could be saved";
 /// With fewer descriptors, no log can be opened and uploaded.
 const DESCRIPTORS_MIN: u64 = 40;
 /// Minimum number of descriptors that are reserved for connections, uploads and comparisons.
@@ -54,6 +56,8 @@ pub(crate) struct Local {
     excluded: Mutex<BTreeSet<PathBuf>>,
     /// Number of files that the last scan found.
     found_count: AtomicUsize,
+    /// The patterns that have matched nothing in the last search.
+    unmatched: Mutex<Vec<String>>,
     /// See [`Disk::open_max`].
     open_max: usize,
     contents: Arc<Contents>,
@@ -122,9 +126,9 @@ impl Local {
         }
     }
 
-    /// Whether any file has matched a pattern in the last scan.
-    pub(crate) fn has_matches(&self) -> bool {
-        self.found_count.load(Ordering::Relaxed) > 0
+    /// The patterns that have matched nothing in the last search.
+    pub(crate) fn unmatched(&self) -> Vec<String> {
+        self.unmatched.lock().clone()
     }
 
     /// Reads the kernel's events about writers. The kernel drops events if they are not read every few seconds.
@@ -208,10 +212,15 @@ impl Disk for Local {
         let mut dirs = Vec::new();
         let mut unread = Vec::new();
         let mut excluded = Vec::new();
+        let mut unmatched = Vec::new();
         for logs in &self.logs {
             let earlier_count = found.len();
+            let earlier_unread = unread.len();
+            let mut shares_a_file = false;
             logs.path.walk(&mut |entry| match entry {
-                Entry::File(path, _) if has_path(&found[..earlier_count], &path) => {}
+                Entry::File(path, _) if has_path(&found[..earlier_count], &path) => {
+                    shares_a_file = true
+                }
                 Entry::File(path, captures) => found.push(Found {
                     // Each followed file keeps its path, so the spare capacity is given back.
                     path: path.as_path().to_owned(),
@@ -223,6 +232,9 @@ impl Disk for Local {
                 Entry::Failed(path, error) => unread.push((path, error.to_string())),
                 Entry::Excluded(path) => excluded.push(path),
             });
+            if found.len() == earlier_count && unread.len() == earlier_unread && !shares_a_file {
+                unmatched.push(logs.path.as_str().to_owned());
+            }
             join_rotated_files(logs, &mut found[earlier_count..]);
             // Paths are compared as plain bytes, which is much faster.
             found.sort_unstable_by(|a, b| a.path.as_os_str().cmp(b.path.as_os_str()));
@@ -234,6 +246,7 @@ impl Disk for Local {
             watch.watch_dirs(&dirs);
         }
         *self.dirs.lock() = dirs;
+        *self.unmatched.lock() = unmatched;
         *self.excluded.lock() = excluded.into_iter().collect();
         self.found_count.store(found.len(), Ordering::Relaxed);
 
@@ -352,9 +365,7 @@ impl Disk for Local {
             let what = fs::read_link(path)
                 .map(|link| format!("a link to {}", link.display()))
                 .unwrap_or_else(|_| "not a regular file".to_owned());
-            return Err(io::Error::other(format!(
-                "{what}: it has no content that could be saved"
-            )));
+            return Err(io::Error::other(format!("{what}: {NO_CONTENT}")));
         }
 
         self.stays_within(path, &file)?;

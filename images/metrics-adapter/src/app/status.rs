@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use management::facts::{Facts, Level, Table, event_lifetime, rough_size};
 
+use super::losses;
 use crate::ingest::{Ingest, ListenerCounters, RelayCounters};
 use crate::pull::Pulled;
 use crate::state::AppState;
@@ -31,13 +32,25 @@ pub(super) fn describe(app: &AppState, facts: &mut Facts) {
         .any(|input| input.has_data());
     if let Some(ingest) = &app.ingest {
         let listeners = ingest.listener_counters();
-        has_data |= listeners.iter().any(|listener| listener.bytes.get() > 0);
+        let counters = ingest.counters();
+        let registry = ingest.registry().lock().counters();
+        // Series may have expired since, or may come from a saved state.
+        has_data |= counters
+            .events
+            .iter()
+            .chain(&registry.series)
+            .any(|count| *count > 0);
+        losses::count_pushed(&listeners, &registry, facts);
         add_listeners(&listeners, facts);
-        if listeners.iter().any(ListenerCounters::is_rejecting) {
+        if listeners
+            .iter()
+            .any(|listener| is_rejecting(listener, facts))
+        {
             add_rejection(ingest, facts);
         }
         add_relays(&ingest.relay_counters(), facts);
     }
+    losses::count_pulled(live.pulled.iter().chain(&targets), &app.counters, facts);
     if !has_data {
         let remedy = "check that the application sends to an input's address, or that the adapter is scraped and its rules match";
         facts.report(Level::Warning, "data", "no input has any data", remedy);
@@ -51,14 +64,21 @@ fn add_scraped(title: &str, inputs: &[Arc<Pulled>], failure_lifetime: Duration, 
         &["Scrapes", "Failures", "Timeouts"],
     );
     for input in inputs {
+        let problem = input.counters().outcomes.assess();
         let (level, state) = match input.last_result() {
             None => (Level::Warning, "not scraped yet".to_owned()),
-            Some(Ok(())) => (Level::Ok, "up".to_owned()),
+            Some(Ok(())) => match problem {
+                Some(problem) => (problem.level, format!("up, but {problem}")),
+                None => (Level::Ok, "up".to_owned()),
+            },
             Some(Err(error)) if input.is_idle_for(failure_lifetime) => (
                 Level::Ok,
                 format!("not scraped recently; was down: {error}"),
             ),
-            Some(Err(error)) => (Level::Trouble, format!("down: {error}")),
+            Some(Err(error)) => (
+                problem.map_or(Level::Trouble, |it| it.level),
+                format!("down: {error}"),
+            ),
         };
         let counters = input.counters();
         table.add(
@@ -73,9 +93,13 @@ fn add_scraped(title: &str, inputs: &[Arc<Pulled>], failure_lifetime: Duration, 
             ],
         );
     }
-    let remedy = match table.count(Level::Trouble) {
-        0 => "let Prometheus scrape the metrics endpoint; inputs are read only then",
-        _ => REPAIR_INPUT,
+    let worst = inputs
+        .iter()
+        .zip(&table.rows)
+        .min_by_key(|(_, row)| row.level);
+    let remedy = match worst {
+        Some((input, _)) if input.last_result().is_some() => input.config().kind.remedy(),
+        _ => "let Prometheus scrape the metrics endpoint; inputs are read only then",
     };
     add_with_summary(table, remedy, facts);
 }
@@ -87,12 +111,16 @@ fn add_listeners(listeners: &[ListenerCounters], facts: &mut Facts) {
         &["Received", "Rejected lines"],
     );
     for listener in listeners {
+        let is_dropping = facts.has_grown(
+            &counter_name("drops", listener),
+            listener.kernel_drops.get(),
+        );
         let (level, state) = match listener.kernel_drops.get() {
-            _ if listener.is_rejecting() => (Level::Warning, "rejecting lines".to_owned()),
+            _ if is_rejecting(listener, facts) => (Level::Warning, "rejecting lines".to_owned()),
             0 if listener.bytes.get() == 0 => (Level::Ok, "nothing received yet".to_owned()),
             0 => (Level::Ok, "receiving".to_owned()),
             drops => (
-                Level::Warning.when(listener.is_dropping()),
+                Level::Warning.when(is_dropping),
                 format!("datagrams dropped by the kernel: {drops}"),
             ),
         };
@@ -112,12 +140,30 @@ fn add_listeners(listeners: &[ListenerCounters], facts: &mut Facts) {
             ],
         );
     }
-    let remedy = if listeners.iter().any(ListenerCounters::is_rejecting) {
+    let remedy = if listeners
+        .iter()
+        .any(|listener| is_rejecting(listener, facts))
+    {
         REPAIR_LINES
     } else {
         "give the adapter more CPU or a larger receive buffer, or send over TCP"
     };
     add_with_summary(table, remedy, facts);
+}
+
+fn counter_name(what: &str, listener: &ListenerCounters) -> String {
+    format!(
+        "{what} at {} {}",
+        listener.transport.as_str(),
+        listener.address
+    )
+}
+
+fn is_rejecting(listener: &ListenerCounters, facts: &Facts) -> bool {
+    facts.has_grown(
+        &counter_name("rejections", listener),
+        listener.rejected_lines.get(),
+    )
 }
 
 fn add_rejection(ingest: &Ingest, facts: &mut Facts) {
@@ -134,9 +180,13 @@ fn add_relays(relays: &[RelayCounters], facts: &mut Facts) {
         &["Lines", "Dropped lines", "Errors"],
     );
     for relay in relays {
+        let is_dropping = facts.has_grown(
+            &format!("drops of {}", relay.target),
+            relay.dropped_lines.get(),
+        );
         let (level, state) = if !relay.is_connected() && relay.errors.get() > 0 {
             (Level::Trouble, "unreachable")
-        } else if relay.is_dropping() {
+        } else if is_dropping {
             (Level::Warning, "dropped lines")
         } else if relay.is_connected() {
             (Level::Ok, "connected")

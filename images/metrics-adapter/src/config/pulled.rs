@@ -94,6 +94,17 @@ impl PulledConfig {
 // === impl PulledKind ===
 
 impl PulledKind {
+    /// What to check when a scrape fails.
+    #[must_use]
+    pub fn remedy(&self) -> &'static str {
+        match self {
+            Self::Json(..) => {
+                "check that the application runs, that the URL returns JSON, and the input's credentials"
+            }
+            _ => "check that the application runs, and the input's address and credentials",
+        }
+    }
+
     /// The rules of a kind that has beans.
     #[must_use]
     pub fn rules(&self) -> Option<&JmxConfig> {

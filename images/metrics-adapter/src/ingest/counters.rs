@@ -2,7 +2,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use management::facts::event_lifetime;
 use statsd::graphite;
 use statsd::{EVENT_KINDS, EventKind, Reason};
 
@@ -150,8 +149,6 @@ pub struct ListenerCounters {
     pub long_lines: SingleWriterCounter,
     /// Lines of which at least one part was rejected.
     pub rejected_lines: SingleWriterCounter,
-    pub(super) recent_rejections: RecentGrowth,
-    pub(super) recent_drops: RecentGrowth,
     /// Inode of the socket, which identifies it in `/proc/net/udp`.
     pub(super) inode: u64,
 }
@@ -194,15 +191,6 @@ pub struct RelayCounters {
     pub errors: SingleWriterCounter,
     /// 1 while there is a socket to the target, else 0.
     pub connected: SingleWriterCounter,
-    pub(super) recent_drops: RecentGrowth,
-}
-
-/// Notices that a counter has grown recently, without reading a clock for each line.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct RecentGrowth {
-    /// The value of the counter at the last tick.
-    seen: SingleWriterCounter,
-    seconds_left: SingleWriterCounter,
 }
 
 /// A counter that only the reader thread writes, and all threads read.
@@ -268,41 +256,6 @@ impl Protocol {
             Self::Statsd => "statsd",
             Self::Graphite => "graphite",
         }
-    }
-}
-
-// === impl RelayCounters ===
-
-impl RelayCounters {
-    /// Must be called once a second.
-    pub(super) fn tick(&self) {
-        self.recent_drops.tick(&self.dropped_lines);
-    }
-
-    /// Whether a line was dropped in the last five minutes.
-    #[must_use]
-    pub fn is_dropping(&self) -> bool {
-        self.recent_drops.has_grown(&self.dropped_lines)
-    }
-}
-
-// === impl RecentGrowth ===
-
-impl RecentGrowth {
-    /// Must be called once a second.
-    pub(super) fn tick(&self, counter: &SingleWriterCounter) {
-        let value = counter.get();
-        if value > self.seen.get() {
-            self.seconds_left.set(event_lifetime().as_secs());
-            self.seen.set(value);
-        } else {
-            self.seconds_left
-                .set(self.seconds_left.get().saturating_sub(1));
-        }
-    }
-
-    pub(super) fn has_grown(&self, counter: &SingleWriterCounter) -> bool {
-        counter.get() > self.seen.get() || self.seconds_left.get() > 0
     }
 }
 

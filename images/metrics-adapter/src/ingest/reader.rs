@@ -349,12 +349,6 @@ impl Reader {
             );
         }
         self.report_rejections(ingest);
-        for listener in &ingest.listeners {
-            listener.tick();
-        }
-        for relay in &ingest.relays {
-            relay.tick();
-        }
         self.relay.tick();
         self.streams.tick();
         for socket in &mut self.datagrams {

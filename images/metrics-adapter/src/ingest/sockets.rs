@@ -82,24 +82,6 @@ impl ListenerCounters {
             self.rejected_lines.add(lines);
         }
     }
-
-    /// Must be called once a second.
-    pub(super) fn tick(&self) {
-        self.recent_rejections.tick(&self.rejected_lines);
-        self.recent_drops.tick(&self.kernel_drops);
-    }
-
-    /// Whether a line was rejected in the last five minutes.
-    #[must_use]
-    pub fn is_rejecting(&self) -> bool {
-        self.recent_rejections.has_grown(&self.rejected_lines)
-    }
-
-    /// Whether the kernel has dropped a datagram in the last five minutes.
-    #[must_use]
-    pub fn is_dropping(&self) -> bool {
-        self.recent_drops.has_grown(&self.kernel_drops)
-    }
 }
 
 // === impl Datagrams ===

@@ -513,11 +513,7 @@ fn a_listener_is_shown_as_rejecting_for_five_minutes() {
     sender().send_to(b"c 1", address(&ingest, 1)).unwrap();
 
     let listeners = finish(&ingest).listeners;
-    assert!(listeners[0].is_rejecting() && !listeners[1].is_rejecting());
-    for _ in 0..=300 {
-        ingest.listeners[0].tick();
-    }
-    let listener = &ingest.listeners[0];
-    assert!(!listener.is_rejecting());
+    assert_eq!(listeners[1].rejected_lines.get(), 0);
+    let listener = &listeners[0];
     assert_eq!(listener.rejected_lines.get(), 2);
 }

@@ -136,7 +136,7 @@ function judge(shards) {
 
 function healthOf(shard, slowMs) {
   if (shard.replicas.length === 0) return { level: 'trouble', state: 'has no known address' };
-  if (shard.recent_miss) return { level: 'trouble', state: `${shard.recent_miss} in the last minute` };
+  if (shard.recent_miss) return { level: shard.recent_miss_level, state: `${shard.recent_miss} in the last minute` };
   if (shard.replicas.some((replica) => replica.rests)) return { level: 'warning', state: 'a replica is failing' };
   if (shard.answers === 0) return { level: 'warning', state: 'no response yet' };
   if (!shard.confirmed) return { level: 'warning', state: 'no response since a failure' };

@@ -3,20 +3,21 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use management::duration;
-use management::facts::{Facts, Level, Table, rough_size};
+use management::facts::{Facts, Level, Loss, Table, rough_size};
+use management::outcomes::Outcomes;
 use serde_json::{Value, json};
 use timestamps::MonotonicUs;
 
 use crate::config::{MergeConfig, Route, Target};
-use crate::last_failure::LastFailure;
-use crate::root::{Root, ServedRoute};
+use crate::root::{REPAIR_LEAVES, Root, ServedRoute};
 
-const SHARD_REMEDY: &str =
-    "start or repair the shard's leaves, or correct the route's `leaf`, `merge` or `timeout`";
 const UNCONFIRMED_REMEDY: &str =
     "send a valid request to the route; if that fails, check the route's `leaf`";
-const MERGE_REMEDY: &str =
-    "correct the route's `merge` or `timeout`, or repair its merge container";
+const LOST_SPANS: Loss = Loss::warning(
+    "tracing",
+    "spans were lost",
+    "repair the collector, or correct --otlp",
+);
 
 /// A shard that needs attention.
 struct Culprit {
@@ -107,22 +108,20 @@ fn describe_process(root: &Root, facts: &mut Facts) {
     let calls = format!("{} of {} in use", budget.used_calls(), budget.calls_max);
     facts.note("leaf requests", &calls);
 
-    if let Some(refusal) = root.last_refusal.recent() {
-        let remedy = "raise that limit, add instances, or send fewer or smaller requests";
-        facts.report(refusal.level, "overload", &refusal.to_string(), remedy);
-    }
-    if let Some(exporter) = &root.exporter
-        && let Some(loss) = exporter.last_loss.recent()
-    {
-        let remedy = "repair the collector, or correct --otlp";
-        facts.report(loss.level, "tracing", &loss.to_string(), remedy);
+    root.admission.report("overload", facts);
+    if let Some(exporter) = &root.exporter {
+        facts.count_with_error(
+            LOST_SPANS,
+            exporter.lost().load(Relaxed),
+            &exporter.last_loss.lock(),
+        );
     }
 }
 
 /// The level of a route's failed requests.
 fn failure_level(served: &ServedRoute) -> Level {
-    let level = |last: &LastFailure| last.unresolved().map_or(Level::Ok, |failure| failure.level);
-    level(&served.counters.last_failed).min(level(&served.counters.last_failed_merge))
+    let level = |outcomes: &Outcomes| outcomes.assess().map_or(Level::Ok, |problem| problem.level);
+    level(&served.counters.gathering).min(level(&served.counters.merging))
 }
 
 fn report_failures(served: &ServedRoute, facts: &mut Facts) {
@@ -131,13 +130,13 @@ fn report_failures(served: &ServedRoute, facts: &mut Facts) {
         facts.report(Level::Warning, "file of leaves", error, remedy);
     }
 
-    for (name, last, remedy) in [
-        ("gathering", &served.counters.last_failed, SHARD_REMEDY),
-        ("merging", &served.counters.last_failed_merge, MERGE_REMEDY),
+    for (name, outcomes) in [
+        ("gathering", &served.counters.gathering),
+        ("merging", &served.counters.merging),
     ] {
-        if let Some(failure) = last.unresolved() {
+        if let Some(failure) = outcomes.assess() {
             let cause = format!("on the route {}, {failure}", served.route.path);
-            facts.report(failure.level, name, &cause, remedy);
+            facts.report(failure.level, name, &cause, failure.remedy);
         }
     }
 }
@@ -158,7 +157,7 @@ fn add_shards(
         }
 
         let responses = counters.responses.load(Relaxed);
-        let miss = counters.last_miss.recent();
+        let miss = counters.outcomes.assess();
         let (level, state) = if replicas.is_empty() {
             (Level::Trouble, "has no known address".to_owned())
         } else if let Some(miss) = &miss {
@@ -174,7 +173,11 @@ fn add_shards(
             (Level::Ok, "responding".to_owned())
         };
         if level != Level::Ok {
-            let has_failed = replicas.is_empty() || miss.is_some() || unavailable > 0;
+            let remedy = match &miss {
+                Some(miss) => miss.remedy,
+                None if replicas.is_empty() || unavailable > 0 => REPAIR_LEAVES,
+                None => UNCONFIRMED_REMEDY,
+            };
             let reason = miss.map_or_else(|| state.clone(), |miss| miss.to_string());
             culprits.push(Culprit {
                 level,
@@ -182,11 +185,7 @@ fn add_shards(
                     "shard {number} of the route {}: {reason}",
                     served.route.path
                 ),
-                remedy: if has_failed {
-                    SHARD_REMEDY
-                } else {
-                    UNCONFIRMED_REMEDY
-                },
+                remedy,
             });
         }
         table.add(

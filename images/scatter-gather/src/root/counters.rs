@@ -8,9 +8,12 @@ use gathering::policy::Status;
 use gathering::record::Record;
 use gathering::shard::ShardNumber;
 use management::Latency;
-use management::facts::Level;
+use management::outcomes::{Outcomes, Setback};
 
-use crate::last_failure::LastFailure;
+pub(crate) const REPAIR_LEAVES: &str =
+    "start or repair the shard's leaves, or correct the route's `leaf`";
+pub(super) const RAISE_TIMEOUT: &str =
+    "find out why the leaves are slow, or raise the route's `timeout`";
 
 /// Numbers since the route was loaded.
 #[derive(Default)]
@@ -23,10 +26,10 @@ pub(crate) struct Counters {
     pub(crate) differing: AtomicU64,
     /// Requests for which too few shards have responded, or that were refused as invalid.
     pub(crate) failed: AtomicU64,
-    pub(crate) last_failed: LastFailure,
+    pub(crate) gathering: Outcomes,
     /// Requests for which enough shards have responded, but whose merge failed.
     pub(crate) merge_failed: AtomicU64,
-    pub(crate) last_failed_merge: LastFailure,
+    pub(crate) merging: Outcomes,
     /// Bytes in the successful responses of leaves.
     pub(crate) bytes: AtomicU64,
     pub(crate) merge_us: AtomicU64,
@@ -56,44 +59,37 @@ pub(crate) struct ShardCounters {
     /// Whether the shard has responded to the last request that lacked any shard, or a later one. A request ends as
     /// soon as its policy cannot be met, so the lack of a recorded failure does not show that a shard works.
     pub(crate) is_confirmed: AtomicBool,
-    /// The last request that lacked the response of this shard.
-    pub(crate) last_miss: LastFailure,
+    pub(crate) outcomes: Outcomes,
 }
 
-/// Why the response of a shard was missing.
-#[derive(Clone, Copy)]
-enum MissKind {
-    Timeout,
-    Failure,
-}
-
-// === impl MissKind ===
-
-impl MissKind {
-    /// `None` if the shard is not to blame: it was not needed, or has refused a wrong request of the client.
-    fn of(record: &Record) -> Option<Self> {
-        let is_refusal =
-            matches!(record.http, Some(300..500)) && !matches!(record.http, Some(408 | 429));
-        match record.status {
-            Status::Timeout => Some(Self::Timeout),
-            Status::Failed if is_refusal => None,
-            Status::Failed | Status::Rejected | Status::TooLarge => Some(Self::Failure),
-            Status::Pending | Status::Ok | Status::Skipped => None,
-        }
-    }
+fn is_refusal(record: &Record) -> bool {
+    matches!(record.http, Some(300..500)) && !matches!(record.http, Some(408 | 429))
 }
 
 // === impl ShardCounters ===
 
 impl ShardCounters {
-    fn count_miss(&self, kind: MissKind, record: &Record, timeout_level: Level) {
-        let (counter, level, event) = match kind {
-            MissKind::Timeout => (&self.timeouts, timeout_level, "timed out"),
-            MissKind::Failure => (&self.failures, Level::Trouble, "failed"),
-        };
-        counter.fetch_add(1, Relaxed);
+    fn count_miss(&self, record: &Record, timeout: Setback) {
         let reason = record.error.as_deref().unwrap_or_default();
-        self.last_miss.record(level, event, reason);
+        if record.status == Status::Timeout {
+            self.timeouts.fetch_add(1, Relaxed);
+            return self
+                .outcomes
+                .record(timeout, "timed out", reason, RAISE_TIMEOUT);
+        }
+        let remedy = match record.http {
+            _ if record.status == Status::TooLarge => "narrow the query, or raise the limit",
+            Some(200..300) => {
+                "correct the query or the route's `merge`, because the leaf's response does not fit them"
+            }
+            _ if is_refusal(record) => {
+                "check this shard's data and credentials, because other shards accept the same query"
+            }
+            _ => REPAIR_LEAVES,
+        };
+        self.failures.fetch_add(1, Relaxed);
+        self.outcomes
+            .record(Setback::Failed, "failed", reason, remedy);
     }
 }
 
@@ -108,11 +104,13 @@ impl Counters {
     }
 
     /// Counts the results of the shards of a request. `declined` is the status with which all of them have refused it.
+    /// With `is_lookup`, the route uses only the first responses, so other shards may refuse a query.
     pub(super) fn count_shards(
         &self,
         records: &[Record],
         declined: Option<u16>,
-        timeout_level: Level,
+        timeout: Setback,
+        is_lookup: bool,
     ) {
         // If another shard has accepted the same query, the query is not to blame.
         let is_accepted = records.iter().any(|record| record.status == Status::Ok);
@@ -120,10 +118,15 @@ impl Counters {
             let is_client_error = matches!(record.http.or(declined), Some(status @ 400..500) if status != 408 && status != 429);
             record.status == Status::Failed && is_client_error && !is_accepted
         };
-        let miss = |record| MissKind::of(record).filter(|_| !is_declined(record));
+        let is_miss = |record: &Record| match record.status {
+            Status::Failed if is_refusal(record) => is_accepted && !is_lookup,
+            Status::Failed => !is_declined(record),
+            Status::Timeout | Status::Rejected | Status::TooLarge => true,
+            Status::Pending | Status::Ok | Status::Skipped => false,
+        };
 
         let mut latencies = Vec::with_capacity(records.len());
-        let has_miss = records.iter().any(|record| miss(record).is_some());
+        let has_miss = records.iter().any(is_miss);
         for record in records {
             let shard = &self.shards[record.shard.0];
             let has_responded = record.status == Status::Ok;
@@ -140,13 +143,14 @@ impl Counters {
             }
             if has_responded {
                 shard.responses.fetch_add(1, Relaxed);
+                shard.outcomes.succeed();
                 shard.took_us.fetch_add(micros(record.took), Relaxed);
                 let omitted_bytes: usize = record.omitted.iter().map(|list| list.bytes).sum();
                 self.bytes
                     .fetch_add((record.body.len() + omitted_bytes) as u64, Relaxed);
                 latencies.push((record.took, record.shard));
-            } else if let Some(kind) = miss(record) {
-                shard.count_miss(kind, record, timeout_level);
+            } else if is_miss(record) {
+                shard.count_miss(record, timeout);
             }
         }
         self.count_slowest(latencies);

@@ -299,9 +299,12 @@ impl<'a> OpenRequest<'a> {
         }
 
         let declined = self.gather.declined();
-        served
-            .counters
-            .count_shards(&records, declined, self.plan.timeout_level());
+        served.counters.count_shards(
+            &records,
+            declined,
+            self.plan.timeout_setback(),
+            self.plan.is_lookup(),
+        );
         if enough {
             served.remember_success(&self.plan.request.method);
         }

@@ -9,11 +9,11 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, heade
 use gathering::balance::EndpointId;
 use gathering::gather::{CallId, Outcome, Repetition};
 use gathering::merge::builtin::Builtin;
-use gathering::policy::Policy;
+use gathering::policy::{Policy, Quorum};
 use gathering::query;
 use gathering::record::ClientRequest;
 use gathering::shard::ShardNumber;
-use management::facts::Level;
+use management::outcomes::Setback;
 
 use super::ServedRoute;
 use super::shard_headers::path_header;
@@ -84,12 +84,18 @@ impl Plan<'_> {
         }
     }
 
+    /// Whether the first responses suffice, as in a lookup of a key that one shard has.
+    pub(super) fn is_lookup(&self) -> bool {
+        matches!(self.policy.needs, Quorum::First(_))
+            || matches!(self.builtin(), Some(Builtin::First))
+    }
+
     /// How serious a timeout of this request is. A client may have allowed less time than healthy leaves need.
-    pub(super) fn timeout_level(&self) -> Level {
+    pub(super) fn timeout_setback(&self) -> Setback {
         if self.timeout < self.served.route.timeout {
-            Level::Warning
+            Setback::Minor
         } else {
-            Level::Trouble
+            Setback::Failed
         }
     }
 

@@ -6,12 +6,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use axum::body::Body;
 use axum::http::Response;
 use http_body_util::BodyExt;
-use management::facts::Level;
+use management::outcomes::Setback;
 
 use super::ServedRoute;
-use super::counters::Counters;
+use super::counters::{Counters, RAISE_TIMEOUT};
 use super::error_response::{ErrorCode, ErrorResponse};
 use super::leaf_request::Plan;
+
+const REPAIR_MERGE: &str =
+    "correct the route's `merge` or `timeout`, or repair its merge container";
 
 /// A response of the merge container that can still break off. It is counted when it is dropped.
 struct Forwarding {
@@ -30,7 +33,7 @@ impl Forwarding {
 impl Drop for Forwarding {
     fn drop(&mut self) {
         match &self.error {
-            Some(error) => count_failed_merge(&self.served.counters, Level::Trouble, error),
+            Some(error) => count_failed_merge(&self.served.counters, Setback::Failed, error),
             None => count_success(&self.served.counters, self.is_degraded),
         }
     }
@@ -39,19 +42,29 @@ impl Drop for Forwarding {
 /// Counts a request that ends with an error of this process, or with the refusal of all leaves.
 pub(super) fn count_error(plan: &Plan<'_>, error: &ErrorResponse) {
     let counters = &plan.served.counters;
-    let level = match error.code {
-        ErrorCode::MergeTimeout | ErrorCode::LeavesLate => plan.timeout_level(),
-        _ => Level::Trouble,
+    let setback = match error.code {
+        ErrorCode::MergeTimeout | ErrorCode::LeavesLate => plan.timeout_setback(),
+        ErrorCode::Declined => Setback::Declined,
+        _ => Setback::Failed,
     };
     if let ErrorCode::MergeFailed | ErrorCode::MergeTimeout | ErrorCode::Busy = error.code {
-        return count_failed_merge(counters, level, &error.detail);
+        return count_failed_merge(counters, setback, &error.detail);
     }
     counters.failed.fetch_add(1, Relaxed);
-    if error.code != ErrorCode::Declined {
-        counters
-            .last_failed
-            .record(level, "a request failed", &error.detail);
-    }
+    let (event, remedy) = match error.code {
+        ErrorCode::Declined => (
+            "the leaves decline nearly all requests, the last one",
+            "check the clients' queries, the leaves' data, and the route's `leaf`",
+        ),
+        ErrorCode::LeavesLate => ("a request failed", RAISE_TIMEOUT),
+        _ => (
+            "a request failed",
+            "see the finding about the shards, or allow partial results with `policy`",
+        ),
+    };
+    counters
+        .gathering
+        .record(setback, event, &error.detail, remedy);
 }
 
 /// Counts a request that ends with the response of a merger.
@@ -66,16 +79,16 @@ pub(super) fn count_response(
     match status.as_u16() {
         // The listed client errors concern the request that this process has built, and not the client's query.
         405 | 408 | 411 | 413 | 415 | 429 | 500.. => {
-            count_failed_merge(counters, Level::Trouble, &reason())
+            count_failed_merge(counters, Setback::Failed, &reason())
         }
         400.. => {
             counters.failed.fetch_add(1, Relaxed);
-            // Until a merge has succeeded, a wrong URL in the route is as likely as a bad query.
-            if counters.succeeded.load(Relaxed) + counters.degraded.load(Relaxed) == 0 {
-                counters
-                    .last_failed_merge
-                    .record(Level::Warning, "a merge was refused", &reason());
-            }
+            counters.merging.record(
+                Setback::Declined,
+                "a merge was refused",
+                &reason(),
+                "check the clients' queries, and the URL in the route's `merge`",
+            );
         }
         _ if served.merge.is_some() => {
             let mut forwarding = Forwarding {
@@ -98,13 +111,13 @@ fn count_success(counters: &Counters, is_degraded: bool) {
         &counters.succeeded
     };
     counter.fetch_add(1, Relaxed);
-    counters.last_failed.record_success();
-    counters.last_failed_merge.record_success();
+    counters.gathering.succeed();
+    counters.merging.succeed();
 }
 
-fn count_failed_merge(counters: &Counters, level: Level, reason: &str) {
+fn count_failed_merge(counters: &Counters, setback: Setback, reason: &str) {
     counters.merge_failed.fetch_add(1, Relaxed);
     counters
-        .last_failed_merge
-        .record(level, "a merge failed", reason);
+        .merging
+        .record(setback, "a merge failed", reason, REPAIR_MERGE);
 }

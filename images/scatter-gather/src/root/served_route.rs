@@ -23,6 +23,9 @@ use super::tls;
 use crate::config::{Leaf, MergeConfig, Route};
 use crate::leaves::Leaves;
 
+/// How long `/mgmt/v1/shards` shows the last miss of a shard.
+const RECENT_MISS: std::time::Duration = std::time::Duration::from_mins(1);
+
 /// Highest number of HTTP methods for which the last success is remembered. Clients can invent methods, and each one
 /// takes memory.
 const METHODS_MAX: usize = 64;
@@ -128,13 +131,15 @@ impl ServedRoute {
         let mut shards_json = Vec::with_capacity(shards.len());
         for (number, (replicas, counters)) in shards.iter().zip(&self.counters.shards).enumerate() {
             let replicas = replicas.iter().map(|replica| replica_json(replica, now));
+            let miss = counters.outcomes.assess();
             shards_json.push(json!({
                 "shard": number,
                 "answers": counters.responses.load(Relaxed),
                 "took_ms": counters.took_us.load(Relaxed) as f64 / 1e3,
                 "timeouts": counters.timeouts.load(Relaxed),
                 "failures": counters.failures.load(Relaxed),
-                "recent_miss": counters.last_miss.recent().map(|miss| miss.event),
+                "recent_miss": miss.as_ref().filter(|miss| miss.age() < RECENT_MISS).map(|miss| miss.event),
+                "recent_miss_level": miss.map(|miss| miss.level),
                 "confirmed": counters.is_confirmed.load(Relaxed),
                 "last": counters.last.load(Relaxed),
                 "excess_ms": counters.excess_us.load(Relaxed) as f64 / 1e3,

@@ -164,6 +164,9 @@ fn green_means_working() {
         outage("leaf fails", "status 500", |it| {
             it.leaf.status.store(500, Relaxed)
         }),
+        outage("all data is gone", "decline nearly all", |it| {
+            it.leaf.status.store(404, Relaxed)
+        }),
         outage("leaf hangs", "timed out", |it| {
             it.leaf.server.set_open(false)
         }),
@@ -200,4 +203,36 @@ fn green_means_working() {
         }),
     ];
     verdict::check(Search::start, &faults);
+}
+
+#[test]
+fn a_rare_failure_is_a_warning_and_a_shard_without_its_data_is_trouble() {
+    let leaf = Server::streaming(|request, stream| match request.header("scatter-shard") {
+        Some("1") if request.path.contains("lost") => respond(stream, 404, JSON, "{}"),
+        _ if request.path.contains("scalar") => respond(stream, 200, JSON, "2"),
+        _ => respond(stream, 200, JSON, "[1]"),
+    });
+    let start = |merge| {
+        Root::start(&[&format!(
+            "path: /, shards: 3, timeout: 20s, policy: best-effort, leaf: {{url: 'http://{}'}}, merge: {merge}",
+            leaf.address
+        )])
+    };
+    let send = |root: &Root, path, count| (0..count).for_each(|_| drop(root.get(path)));
+
+    let root = start("concat");
+    send(&root, "/", 50);
+    send(&root, "/scalar", 1);
+    send(&root, "/", 50);
+    assert_eq!(root.service()["level"], "warning");
+    send(&root, "/lost", 10);
+    let finding = &root.service()["findings"][0];
+    assert_eq!(finding["level"], "trouble");
+    for text in ["shard 1", "404", "this shard's data"] {
+        assert!(finding.to_string().contains(text), "{finding}");
+    }
+
+    let lookup = start("first");
+    send(&lookup, "/lost", 20);
+    assert_ne!(lookup.service()["level"], "trouble");
 }

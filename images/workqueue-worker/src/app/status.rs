@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use management::duration;
-use management::facts::{Facts, Level, Table, event_lifetime, rough_duration};
+use management::facts::{Facts, Level, Loss, Table, event_lifetime, rough_duration};
 use management::secret::{hide_in_words, redact_value};
 use queue::pipeline::{Pipeline, Stage};
 use queue::{StageName, StageStatus, State, Status, UNBLOCK, ask};
@@ -26,6 +26,12 @@ pub(super) const REPAIR_QUEUE: &str =
     "check the free space and permissions of --state, and the server of --store";
 pub(super) const REPAIR_WORKER: &str =
     "check this worker's disk, limits and access to the blob store; it retries by itself";
+
+const LOST_TRANSACTIONS: Loss = Loss::warning(
+    "lost changes",
+    "confirmed changes of the queue were lost by Redis",
+    "submit the latest inputs again, and give Redis `appendonly yes` with `appendfsync always`",
+);
 
 /// Adds the facts of the queue. Must be called on a thread for blocking calls of the management interface.
 pub(super) fn describe_queue(broker: &Broker, facts: &mut Facts) {
@@ -51,6 +57,7 @@ pub(super) fn describe_queue(broker: &Broker, facts: &mut Facts) {
             REPAIR_QUEUE,
         ),
     }
+    facts.count(LOST_TRANSACTIONS, statistics.lost_transactions);
     if statistics
         .full_at
         .is_some_and(|at| at.elapsed() < event_lifetime())
@@ -63,11 +70,7 @@ pub(super) fn describe_queue(broker: &Broker, facts: &mut Facts) {
 
 /// Reports that the files of items cannot be stored or read.
 pub(super) fn describe_blobs(blobs: &Blobs, facts: &mut Facts) {
-    if let Some(reason) = blobs.last_failure.recent() {
-        let remedy =
-            "check the address, permissions and free space of the store in `blobs`, or of --state";
-        facts.report(Level::Trouble, "blob store", &reason, remedy);
-    }
+    blobs.outcomes.report("blob store", facts);
 }
 
 /// Reports that a worker cannot reach the queue of another process.

@@ -18,6 +18,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result};
 use axum::body::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use management::outcomes::Outcomes;
 use object_storage::{StoreConfig, object_below};
 use object_store::path::Path as Key;
 use object_store::{GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutOptions};
@@ -28,7 +29,7 @@ use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio_util::io::ReaderStream;
 
-use self::failure::{LastFailure, explained, was_silent};
+use self::failure::{explained, was_silent};
 pub(crate) use self::location::location;
 use self::namespace::{Namespace, is_named_by_queue};
 pub(crate) use self::upload::upload;
@@ -62,7 +63,7 @@ pub(crate) struct Blobs {
     queue_dir: Arc<Mutex<QueueDir>>,
     /// Shows whether the process that serves the queue has another store.
     differences: Arc<Mutex<Differences>>,
-    pub(crate) last_failure: Arc<LastFailure>,
+    pub(crate) outcomes: Arc<Outcomes>,
     runtime: Handle,
 }
 
@@ -125,7 +126,7 @@ impl Blobs {
             shared,
             queue_dir,
             differences: records.differences(),
-            last_failure: Arc::default(),
+            outcomes: Arc::default(),
             runtime: runtime.clone(),
         })
     }
@@ -158,7 +159,7 @@ impl Blobs {
             .find(key)
             .await
             .map_err(explained)
-            .inspect_err(|error| self.last_failure.note(error))?;
+            .inspect_err(|error| failure::count(&self.outcomes, error))?;
         if found.is_none() {
             self.ensure_same_store()?;
         }
@@ -221,8 +222,8 @@ impl Blobs {
         let object = object_below(&self.own(), key);
         let uploaded = upload(&self.store, &object, PutOptions::default(), length, content).await;
         match &uploaded {
-            Ok(()) => self.last_failure.clear(),
-            Err(error) => self.last_failure.note(error),
+            Ok(()) => self.outcomes.succeed(),
+            Err(error) => failure::count(&self.outcomes, error),
         }
         uploaded.map_err(explained)
     }

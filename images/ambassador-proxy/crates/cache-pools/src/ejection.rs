@@ -38,6 +38,9 @@ pub trait ServerHooks: Any + Debug + Send + Sync {
     /// Notes an error reply with which the server shows that it cannot serve requests, such as `-LOADING`.
     fn rejected(&self, _reply: &[u8]) {}
 
+    /// Notes that a client gets an error that is the fault of the server, such as `-OOM`. The connection stays.
+    fn could_not_serve(&self, _reply: &[u8]) {}
+
     /// Notes that the server was ejected.
     fn ejected(&self);
 

@@ -158,6 +158,12 @@ pub fn is_overload_error(reply: &[u8]) -> bool {
     reply.first() == Some(&b'-') && OVERLOAD_ERRORS.iter().any(|error| reply.starts_with(error))
 }
 
+/// Whether an error is caused by the state of the server, and not by the request.
+pub fn is_servers_fault(reply: &[u8]) -> bool {
+    const OTHERS: [&[u8]; 3] = [b"-MISCONF ", b"-NOREPLICAS ", b"-MASTERDOWN "];
+    is_overload_error(reply) || OTHERS.iter().any(|error| reply.starts_with(error))
+}
+
 /// Whether an error means that the server has become a replica.
 pub fn is_demotion(error: &[u8]) -> bool {
     // Errors of scripts and transactions quote the original one.

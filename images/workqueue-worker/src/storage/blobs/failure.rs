@@ -4,12 +4,10 @@
 //! same request would fail again.
 
 use std::io;
-use std::time::Instant;
 
 use anyhow::Error;
-use management::facts::event_lifetime;
+use management::outcomes::{Outcomes, Setback};
 use object_storage::{Problem, ProblemKind};
-use parking_lot::Mutex;
 
 use crate::protocol::reply::Unavailable;
 
@@ -23,27 +21,18 @@ const NAME_ERRORS: [io::ErrorKind; 6] = [
     io::ErrorKind::FileTooLarge,
 ];
 
-/// The last failure of the store, unless a blob was stored since.
-#[derive(Default)]
-pub(crate) struct LastFailure(Mutex<Option<(Instant, String)>>);
-
-impl LastFailure {
-    /// Keeps an error, unless a client has caused it with a name or an interrupted upload.
-    pub(super) fn note(&self, error: &Error) {
-        let Some(error) = of_store(error) else { return };
-        if !is_about_name(error) || system_error(error) == Some(io::ErrorKind::PermissionDenied) {
-            *self.0.lock() = Some((Instant::now(), Problem::new(error).reason));
-        }
-    }
-
-    pub(super) fn clear(&self) {
-        *self.0.lock() = None;
-    }
-
-    /// The reason, if the failure is recent enough for the status.
-    pub(crate) fn recent(&self) -> Option<String> {
-        let (at, reason) = self.0.lock().clone()?;
-        (at.elapsed() < event_lifetime()).then_some(reason)
+/// Counts an error for the status, unless a client has caused it with a name or an interrupted upload.
+pub(super) fn count(outcomes: &Outcomes, error: &Error) {
+    let Some(error) = of_store(error) else { return };
+    if !is_about_name(error) || system_error(error) == Some(io::ErrorKind::PermissionDenied) {
+        let remedy =
+            "check the address, permissions and free space of the store in `blobs`, or of --state";
+        outcomes.record(
+            Setback::Failed,
+            "a request failed",
+            &Problem::new(error).reason,
+            remedy,
+        );
     }
 }
 

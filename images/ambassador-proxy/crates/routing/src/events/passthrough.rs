@@ -10,7 +10,7 @@ use crate::client::session::Session;
 use crate::connection::dedicated::close_all;
 use crate::connection::upstream::Upstream;
 use crate::connection::upstreams::Upstreams;
-use crate::failure::{Failure, is_demotion};
+use crate::failure::{Failure, is_demotion, is_servers_fault};
 use crate::passthrough::{self, CLOSING_TIME_MAX};
 use crate::state::passthrough::{Passthrough, RoleCheck};
 use crate::state::request::ClientId;
@@ -92,6 +92,9 @@ fn frame_replies(
             Ok(Scan::Done(length)) => {
                 let is_whole = up.reader.finish_reply();
                 let kind = is_whole.then_some(reply[0]);
+                if kind == Some(b'-') && is_servers_fault(reply) {
+                    up.server.hooks.could_not_serve(&reply[..length]);
+                }
                 if kind == Some(b'-') && needs_primary && is_demotion(&reply[..length]) {
                     return (used, Err(Failure::NotPrimary));
                 }

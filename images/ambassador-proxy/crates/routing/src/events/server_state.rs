@@ -7,7 +7,9 @@ use cache_pools::rejections::Remedy;
 
 use super::Core;
 use crate::connection::dedicated::disconnect;
-use crate::failure::{Failure, is_cluster_down, is_demotion, is_forced_unblock, is_overload_error};
+use crate::failure::{
+    Failure, is_cluster_down, is_demotion, is_forced_unblock, is_overload_error, is_servers_fault,
+};
 use crate::state::continuity::RunId;
 use crate::state::request::ClientId;
 use crate::table::UpstreamIndex;
@@ -36,6 +38,9 @@ impl Core {
     #[cold]
     fn check_error(&mut self, upstream: UpstreamIndex, error: &[u8]) -> Result<(), Failure> {
         let up = &self.upstreams.connections[upstream];
+        if is_servers_fault(error) {
+            up.server.hooks.could_not_serve(error);
+        }
         if is_overload_error(error) {
             let pool = up.pool;
             let server = up.server_index;
