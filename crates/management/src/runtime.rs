@@ -325,10 +325,14 @@ impl Builder {
         })
         .map_err(StartError::Thread)?;
         blocking::add_second_thread(&runtime_handle);
-        Ok(Handle {
+        let handle = Handle {
             parts,
             runtime: runtime_handle,
-        })
+        };
+        if let Some(dir) = &self.shared.save_dir {
+            handle.add_data_dir("the saved state", dir);
+        }
+        Ok(handle)
     }
 }
 

@@ -30,6 +30,7 @@ pub mod facts;
 pub mod outcomes;
 mod tools;
 pub mod verdict;
+pub mod volumes;
 
 mod client;
 pub mod ctl;

@@ -183,6 +183,11 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     handle.set_charts(CHARTS);
     handle.set_error_charts(ERROR_CHARTS);
     status::add_to(&handle, Arc::clone(&agent));
+    if let BackendConfig::Raft(raft) = &config.backend
+        && let Some(dir) = &raft.data_dir
+    {
+        handle.add_data_dir("the Raft state", dir);
+    }
     handle.without_saved_state(WHY_NO_SAVED_STATE);
     let backend_of_check = Arc::clone(&backend);
     let critical = if config.api.ready_needs_quorum {

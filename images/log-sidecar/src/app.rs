@@ -244,8 +244,8 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
     handle.set_network(tailer.store.counters());
     let described_tailer = Arc::clone(tailer);
     handle.add_status(move |facts| status::describe(&described_tailer, facts));
-    if status::has_anonymous_store(tailer) {
-        handle.add_status(status::report_anonymous_store);
+    if let Some(dir) = tailer.config.store.url().strip_prefix("file://") {
+        handle.add_data_dir("the archive", dir.as_ref());
     }
     handle.set_remedy(
         "saving",

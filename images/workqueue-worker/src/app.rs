@@ -158,6 +158,16 @@ fn serve(loaded: &Loaded<Args>, role: Role) -> Result<ExitCode> {
             let (broker, blobs) = open_queue(args, &config, &tokens, &saved_queue, &handle)?;
             work.queue = Some(broker.clone());
             observe(&handle, &broker, &state);
+            if !args.is_shared() {
+                handle.add_data_dir("the queue", &state);
+            } else if config.blobs.is_none() {
+                handle.add_data_dir("the blob store", &state);
+            }
+            if let Some(store) = &config.blobs
+                && let Some(dir) = store.url().strip_prefix("file://")
+            {
+                handle.add_data_dir("the blob store", dir.as_ref());
+            }
             let described = blobs.clone();
             handle.add_status(move |facts| status::describe_blobs(&described, facts));
             if args.is_shared() {

@@ -127,6 +127,27 @@ impl Handle {
         self.parts.api.facts.add(Arc::new(describe));
     }
 
+    /// Declares a directory whose content must outlive the container. The status warns if it does not.
+    pub fn add_data_dir(&self, content: &str, dir: &std::path::Path) {
+        // Mounts do not change while a container runs.
+        let Some(place) = operator_tools::volumes::transient_place(dir) else {
+            return;
+        };
+        let cause = format!("{content} is {place}, so it is lost when the container is removed");
+        let remedy = format!(
+            "mount a named volume or a host directory at {}, or above it",
+            dir.display()
+        );
+        self.add_status(move |facts| {
+            facts.report(
+                operator_tools::facts::Level::Warning,
+                "volume",
+                &cause,
+                &remedy,
+            )
+        });
+    }
+
     /// Makes the image's state available to `ctl state`. With `--save-dir`, this call restores the saved state, and a
     /// shutdown saves it. Call this before [`Handle::set_ready`].
     pub fn keep_state(&self, state: Arc<dyn SavedState>) {

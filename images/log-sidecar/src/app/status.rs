@@ -1,6 +1,5 @@
 //! Describes the store and the lag of the uploads, for `ctl status` and the web UI.
 
-use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -9,7 +8,6 @@ use tailing::tail::Incident;
 
 use super::Tailer;
 use crate::disk::local::NO_CONTENT;
-use crate::disk::mounts::is_anonymous_volume;
 use crate::stats::Snapshot;
 
 /// An upload takes time, so a smaller lag is no reason for a warning.
@@ -35,21 +33,6 @@ const DELETED_WHILE_CLOSED: Loss = Loss::warning(
     "files were deleted while they were closed, so their last lines may be lost",
     "raise the limit of open files (`ulimit -n`)",
 );
-
-/// Whether the store is a directory that the next container will not have. Mounts do not change while a container runs.
-pub(super) fn has_anonymous_store(tailer: &Tailer) -> bool {
-    let url = tailer.config.store.url();
-    url.strip_prefix("file://")
-        .is_some_and(|dir| is_anonymous_volume(Path::new(dir)))
-}
-
-/// Adds the warning for [`has_anonymous_store`].
-pub(super) fn report_anonymous_store(facts: &mut Facts) {
-    let cause =
-        "the archive is on an anonymous volume, so it is lost when the container is removed";
-    let remedy = "mount a named volume or a host directory at the store's path";
-    facts.report(Level::Warning, "volume", cause, remedy);
-}
 
 /// Adds the facts from the last snapshot, so that neither the files nor the store are waited for.
 pub(super) fn describe(tailer: &Tailer, facts: &mut Facts) {

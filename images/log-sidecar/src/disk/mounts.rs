@@ -1,4 +1,4 @@
-//! Reads the mount table of this process to find out how the logs and the archive are mounted.
+//! Reads the mount table of this process to find out how the logs are mounted.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,14 +7,6 @@ use std::path::{Path, PathBuf};
 pub(crate) fn is_ephemeral(dir: &Path) -> bool {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     is_on_empty_dir(dir, &mounts)
-}
-
-/// Whether a directory is on an anonymous volume of Docker or Podman. The directory need not exist yet.
-pub(crate) fn is_anonymous_volume(dir: &Path) -> bool {
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    dir.ancestors()
-        .find_map(|dir| dir.canonicalize().ok())
-        .is_some_and(|dir| is_on_anonymous_volume(&dir, &mounts))
 }
 
 /// Whether the device with these numbers is a mount of fuse-overlayfs.
@@ -54,40 +46,9 @@ fn is_on_empty_dir(dir: &Path, mounts: &str) -> bool {
     source_of(dir, mounts).is_some_and(|source| source.contains("/kubernetes.io~empty-dir/"))
 }
 
-/// Both engines keep a volume in `NAME/_data`, and name an anonymous one with 64 hexadecimal digits.
-fn is_on_anonymous_volume(dir: &Path, mounts: &str) -> bool {
-    let volume = source_of(dir, mounts).and_then(|source| source.strip_suffix("/_data"));
-    let name = volume.and_then(|volume| volume.rsplit('/').next());
-    name.is_some_and(|name| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn anonymous_volumes_are_recognized_by_their_generated_names() {
-        for (source, expected) in [
-            ("/var/lib/docker/volumes/ID/_data", true),
-            ("/var/lib/containers/storage/volumes/ID/_data", true),
-            (
-                "/ann/.local/share/containers/storage/volumes/ID/_data",
-                true,
-            ),
-            ("/ID/_data", true),
-            ("/var/lib/docker/volumes/shop_saved/_data", false),
-            // A persistent volume of a Kubernetes node that is itself a container.
-            ("/var/lib/docker/volumes/ID/_data/local-path/pvc-1", false),
-        ] {
-            let source = source.replace("ID", &"3f".repeat(32));
-            let mounts = format!("2 1 8:1 {source} /my\\040data rw - ext4 /dev/sda1 rw");
-            assert_eq!(
-                is_on_anonymous_volume(Path::new("/my data/store"), &mounts),
-                expected,
-                "{source}"
-            );
-        }
-    }
 
     #[test]
     fn only_the_innermost_mount_of_a_dir_counts() {
