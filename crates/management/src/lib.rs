@@ -40,7 +40,7 @@ pub use lifecycle::{
 pub use operator_tools::api::RELOAD;
 pub use operator_tools::inspect::{HELPER_ARGUMENT, was_helper};
 pub use operator_tools::{
-    API_VERSION, Progress, Wrapped, ctl, facts, healthcheck, outcomes, pod_page, published,
+    API_VERSION, Progress, Wrapped, ctl, facts, healthcheck, outcomes, pod, pod_page, published,
 };
 pub use processes::memory_bytes;
 pub use resource_limits::blocking;

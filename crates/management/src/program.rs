@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use lifecycle::termination::{self, Topic};
 use lifecycle::{network_loss, signals};
+use operator_tools::pod::memory::{self, Absence};
 use operator_tools::{ctl, healthcheck, inspect};
 use settings::{ConfigError, Image, LoadError};
 
@@ -35,6 +36,13 @@ pub fn main<A: ImageArgs>(
     match load() {
         Err(error) => {
             termination::set(image.name, Topic::Error, error.failure().as_deref());
+            // Without a parsed command line, only the lack of a subcommand shows that the service was to start.
+            let is_service = std::env::args_os()
+                .nth(1)
+                .is_none_or(|first| first.as_encoded_bytes().starts_with(b"-"));
+            if error.failure().is_some() && (is_service || std::process::id() == 1) {
+                memory::report_failed_start(image.name, Absence::Misconfigured);
+            }
             error.report(image.name)
         }
         Ok(Invocation::Healthcheck(Ok(request))) => healthcheck::main(image, &request),
@@ -52,11 +60,23 @@ pub fn main<A: ImageArgs>(
                 // A subcommand may never install signal handlers, so its signals must not stay blocked.
                 signals::release();
             }
+            let is_service = matches!(loaded.subcommand, Subcommand::Run);
             let code = run_checked(image, *loaded, run).unwrap_or_else(|error| {
+                if is_service {
+                    let absence = if misconfigured(&error) {
+                        Absence::Misconfigured
+                    } else {
+                        Absence::Failed
+                    };
+                    memory::report_failed_start(image.name, absence);
+                }
                 telemetry::logging::log_fatal_error(image.name, &error);
                 termination::set(image.name, Topic::Error, Some(&format!("{error:#}")));
                 ExitCode::from(if misconfigured(&error) { 2 } else { 1 })
             });
+            if code == ExitCode::SUCCESS {
+                memory::exit_gracefully();
+            }
             telemetry::logging::flush();
             for warning in settings::take_path_warnings() {
                 print_warning(image, &warning);

@@ -310,6 +310,14 @@ impl Builder {
         if let Err(error) = &announcement {
             tracing::warn!(target: "management", %error, "announcing this process failed; `ctl pod` will not show it");
         }
+        if !is_detached
+            && let Ok(memory) = pod::memory::Memory::join(parts.api.process.image.name, admin_addr)
+        {
+            parts
+                .api
+                .tasks
+                .spawn_on(memory.serve(started), runtime.handle());
+        }
         let thread_parts = Arc::clone(&parts);
         let runtime_handle = runtime.handle().clone();
         blocking::spawn_thread("management", move || {

@@ -59,8 +59,10 @@ async fn run_until_interrupted(image: &Image, request: Request) -> Result<(), Fa
 async fn run(image: &Image, request: Request) -> Result<(), Failure> {
     let args = &request.options.args;
     let names_interface = args.url.is_some() || args.socket.is_some() || args.token_file.is_some();
-    if matches!(request.action, Action::Tool(ToolCommand::Pod)) && !names_interface {
-        return pod::run_here(args.json).await;
+    if let Action::Tool(ToolCommand::Pod(pod_args)) = &request.action
+        && !names_interface
+    {
+        return pod::run_here(pod_args, args.json).await;
     }
 
     let ctl = Ctl {

@@ -1,11 +1,13 @@
 //! Shows all our processes that share a network namespace, as those of a pod do.
 //!
 //! `announcement` finds them, `overview` collects their levels and findings, and `view` shows the web UI of one of them
-//! read-only.
+//! read-only. `memory` and `members` remember the processes that have crashed.
 //!
 //! Every program in the pod can announce itself, so neither an announcement nor a response is trusted.
 
 mod announcement;
+mod members;
+pub mod memory;
 pub(crate) mod overview;
 pub(crate) mod view;
 

@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::FromArgMatches;
+use management::pod::memory::{self, Absence};
 use management::{
     Builder, ConfigError, Loaded, Location, Subcommand, docs, duration, pod_page, published,
 };
@@ -106,8 +107,15 @@ fn run_idle(loaded: &Loaded<Args>) -> Result<u8> {
             crate::print_message(&message);
         }
     }
+    remember_the_pod();
     let _announcement = published::idle(&IMAGE);
     Ok(supervisor.run())
+}
+
+fn remember_the_pod() {
+    if let Err(error) = memory::observe() {
+        warn(&format!("`ctl pod` may miss processes that crash: {error}"));
+    }
 }
 
 /// Applies the shared flags that need no port, in a process that has no management interface.
@@ -157,6 +165,7 @@ fn run_plain(config: Config) -> Result<u8> {
     supervisor.release_inherited();
 
     let _announcement = if is_idle {
+        remember_the_pod();
         published::idle(&IMAGE)
     } else {
         published::without_interface(&IMAGE)
@@ -170,9 +179,16 @@ fn run(loaded: Loaded<Args>, config: Config) -> Result<u8> {
         apply_shared_flags(&loaded, &mut supervisor);
     }
     let tee = start::tee(&loaded.args, &mut supervisor);
+    let wants_interface = loaded.args.interface != Switch::Off;
     let interface = start::interface_and_program(loaded, &mut supervisor, tee.as_ref())?;
 
     let mut exit_code = supervisor.run();
+    if exit_code != 0 && !supervisor.is_stopping() {
+        if wants_interface {
+            memory::report_failed_start(IMAGE.name, Absence::Failed);
+        }
+        memory::exit_as_failed();
+    }
     let interface = interface.filter(|_| supervisor.has_interface());
     if let Some(interface) = &interface {
         exit_code = interface.finish_saving(&mut supervisor, exit_code);

@@ -436,7 +436,7 @@ impl Supervisor {
         }
     }
 
-    fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         let is_shutting_down = self
             .observer
             .as_deref()

@@ -355,7 +355,11 @@ impl Handle {
         self.parts.api.lifecycle.set_drain(drain);
         let _heartbeat = self.parts.api.health.watch_waiting_thread("main");
 
-        self.parts.api.lifecycle.wait()
+        let reason = self.parts.api.lifecycle.wait();
+        if !matches!(reason, ExitReason::Failed(_)) {
+            operator_tools::pod::memory::exit_gracefully();
+        }
+        reason
     }
 }
 

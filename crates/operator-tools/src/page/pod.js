@@ -13,7 +13,7 @@ async function refresh() {
     const { host, level, processes } = await read('pod');
     setText(byId('host'), host);
     showSummary(summarize(processes), level);
-    showList(byId('processes'), processes, (process) => process.admin, createProcess, updateProcess);
+    showList(byId('processes'), processes, ({ image, admin }) => `${image} ${admin}`, createProcess, updateProcess);
     showConnected();
   } catch (error) {
     showSummary('Unknown', 'unknown');
@@ -24,7 +24,7 @@ async function refresh() {
 function summarize(processes) {
   if (processes.length === 0) return 'No process was found';
   const others = processes.filter((process) => process.level !== 'ok').length;
-  if (others === 0) return 'All processes are ok';
+  if (others === 0) return processes.length === 1 ? '1 process is ok' : `${processes.length} processes are ok`;
   if (processes.length === 1) return 'The only process needs attention';
   return `${others} of ${processes.length} processes ${others === 1 ? 'needs' : 'need'} attention`;
 }

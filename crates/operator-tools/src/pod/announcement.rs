@@ -16,7 +16,7 @@ use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, 
 const PREFIX: &str = "container-patterns/v1/";
 const SOCKETS: &str = "/proc/net/unix";
 /// Maximum number of processes in a pod.
-const PROCESSES_MAX: usize = 256;
+pub(super) const PROCESSES_MAX: usize = 256;
 
 /// The name of the image at each admin address.
 pub(super) type Announcements = BTreeMap<SocketAddr, String>;
@@ -62,15 +62,35 @@ fn read(sockets: impl BufRead) -> io::Result<Announcements> {
 }
 
 fn parse(line: &[u8]) -> Option<(SocketAddr, String)> {
-    let name = str::from_utf8(line).ok()?.split_ascii_whitespace().nth(7)?;
-    let (image, address) = name
-        .strip_prefix('@')?
-        .strip_prefix(PREFIX)?
-        .split_once('/')?;
-    let is_name = !image.is_empty()
-        && image
-            .bytes()
-            .all(|it| it.is_ascii_alphanumeric() || it == b'-');
+    let (image, address) = abstract_name(line)?.strip_prefix(PREFIX)?.split_once('/')?;
     let address = address.parse().ok()?;
-    is_name.then(|| (address, image.to_owned()))
+    is_image_name(image).then(|| (address, image.to_owned()))
+}
+
+fn abstract_name(line: &[u8]) -> Option<&str> {
+    str::from_utf8(line)
+        .ok()?
+        .split_ascii_whitespace()
+        .nth(7)?
+        .strip_prefix('@')
+}
+
+pub(super) fn is_image_name(text: &str) -> bool {
+    !text.is_empty()
+        && text
+            .bytes()
+            .all(|it| it.is_ascii_alphanumeric() || it == b'-')
+}
+
+/// The abstract sockets of this network namespace whose names have this prefix.
+pub(super) fn sockets(prefix: &str) -> io::Result<Vec<String>> {
+    let lines = BufReader::new(File::open(SOCKETS)?)
+        .split(b'\n')
+        .map_while(Result::ok);
+    let names = lines.filter_map(|line| {
+        abstract_name(&line)
+            .filter(|name| name.starts_with(prefix))
+            .map(str::to_owned)
+    });
+    Ok(names.take(PROCESSES_MAX).collect())
 }

@@ -8,7 +8,8 @@ use reqwest::StatusCode;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
-use super::announcement;
+use super::members::{Absence, Member};
+use super::{announcement, memory};
 use crate::facts::Facts;
 
 /// A process needs up to 3 seconds for its status, and the web UI waits for 8.
@@ -19,10 +20,27 @@ const CHARS_MAX: usize = 500;
 /// Limits how many responses are in memory, for all clients together.
 static READERS: Semaphore = Semaphore::const_new(4);
 
-pub(crate) const OK: &str = "ok";
-const UNKNOWN: &str = "unknown";
-/// The most urgent level comes first.
-const LEVELS: [&str; 4] = ["trouble", UNKNOWN, "warning", OK];
+/// The level of a process as its neighbours see it. The most urgent one sorts first.
+#[derive(Clone, Copy, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Level {
+    Trouble,
+    #[default]
+    Unknown,
+    Warning,
+    Ok,
+}
+
+impl Level {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Trouble => "trouble",
+            Self::Unknown => "unknown",
+            Self::Warning => "warning",
+            Self::Ok => "ok",
+        }
+    }
+}
 
 /// The response of `/mgmt/v1/pod`.
 #[derive(Default, Deserialize, Serialize)]
@@ -30,7 +48,7 @@ const LEVELS: [&str; 4] = ["trouble", UNKNOWN, "warning", OK];
 pub(crate) struct Overview {
     host: String,
     /// The most urgent level of all processes, or `unknown` if there are none.
-    pub(crate) level: String,
+    pub(crate) level: Level,
     /// The most urgent ones come first.
     pub(crate) processes: Vec<Process>,
 }
@@ -40,9 +58,9 @@ pub(crate) struct Overview {
 pub(crate) struct Process {
     pub(crate) image: String,
     pub(crate) subject: String,
-    /// The address of the admin interface.
+    /// The address of the admin interface. Empty if the process has never had one.
     pub(crate) admin: String,
-    pub(crate) level: String,
+    pub(crate) level: Level,
     pub(crate) findings: Vec<Finding>,
     /// The process's web UI, relative to `/mgmt/v1/`. `None` if its status cannot be read.
     page: Option<String>,
@@ -50,7 +68,7 @@ pub(crate) struct Process {
 
 #[derive(Deserialize, Serialize)]
 pub(crate) struct Finding {
-    level: String,
+    level: Level,
     pub(crate) name: String,
     pub(crate) cause: String,
     pub(crate) remedy: String,
@@ -72,7 +90,7 @@ struct Status {
 
 #[derive(Deserialize)]
 struct Service {
-    level: String,
+    level: Level,
     #[serde(default)]
     subject: String,
     #[serde(default)]
@@ -92,8 +110,27 @@ pub(super) enum Unreadable {
 
 /// Queries all processes at the same time.
 pub(crate) async fn collect(own: Option<OwnStatus>) -> Result<Overview, Problem> {
+    let absent = tokio::task::spawn_blocking(memory::query)
+        .await?
+        .unwrap_or_default();
     let mut announced = announcement::find().await?;
     let mut unsorted = Vec::new();
+    for (member, absence) in &absent {
+        let is_listed = match member.admin {
+            Some(admin) => announced.contains_key(&admin),
+            // A mistyped command in a running container is no failure of the pod.
+            None => {
+                announced.values().any(|image| *image == member.image)
+                    || absent
+                        .keys()
+                        .any(|other| other.image == member.image && other.admin.is_some())
+            }
+        };
+        if !is_listed {
+            unsorted.push(describe_absent(member, *absence));
+        }
+    }
+
     if let Some(own) = own {
         announced.remove(&own.admin);
         let service = serde_json::from_value(serde_json::json!(own.facts))
@@ -117,7 +154,7 @@ pub(crate) async fn collect(own: Option<OwnStatus>) -> Result<Overview, Problem>
     }
 
     let mut processes = Vec::new();
-    for level in LEVELS {
+    for level in [Level::Trouble, Level::Unknown, Level::Warning, Level::Ok] {
         processes.extend(unsorted.extract_if(.., |process| process.level == level));
     }
     Ok(Overview {
@@ -125,7 +162,7 @@ pub(crate) async fn collect(own: Option<OwnStatus>) -> Result<Overview, Problem>
             .nodename()
             .to_string_lossy()
             .into_owned(),
-        level: processes.first().map_or(UNKNOWN, |it| &it.level).to_owned(),
+        level: processes.first().map_or(Level::Unknown, |it| it.level),
         processes,
     })
 }
@@ -159,8 +196,8 @@ async fn read_service(admin: SocketAddr) -> Result<Service, Unreadable> {
     let _permit = READERS.acquire().await;
     let body = http_client::body(response, STATUS_BYTES_MAX).await.ok();
     match body.and_then(|body| serde_json::from_slice(&body).ok()) {
-        Some(Status { service }) if LEVELS.contains(&service.level.as_str()) => Ok(service),
-        _ => Err(Unreadable::NotAStatus),
+        Some(Status { service }) => Ok(service),
+        None => Err(Unreadable::NotAStatus),
     }
 }
 
@@ -172,7 +209,7 @@ fn describe(image: String, admin: SocketAddr, service: Result<Service, Unreadabl
         .iter()
         .take(FINDINGS_MAX)
         .map(|finding| Finding {
-            level: one_line(&finding.level),
+            level: finding.level,
             name: one_line(&finding.name),
             cause: one_line(&finding.cause),
             remedy: one_line(&finding.remedy),
@@ -187,6 +224,64 @@ fn describe(image: String, admin: SocketAddr, service: Result<Service, Unreadabl
     }
 }
 
+fn describe_absent(member: &Member, absence: Absence) -> Process {
+    let cause = match absence {
+        Absence::Vanished => "has failed or was killed, and has not returned",
+        Absence::Failed => "fails at its start",
+        Absence::Misconfigured => "fails at its start, because its configuration is invalid",
+    };
+    Process {
+        admin: member
+            .admin
+            .map(|admin| admin.to_string())
+            .unwrap_or_default(),
+        ..not_running(
+            &member.image,
+            cause,
+            "read the error in the log of its container",
+        )
+    }
+}
+
+fn not_running(image: &str, cause: &str, remedy: &str) -> Process {
+    let finding = Finding {
+        level: Level::Trouble,
+        name: "process".to_owned(),
+        cause: cause.to_owned(),
+        remedy: remedy.to_owned(),
+    };
+    Process {
+        image: image.to_owned(),
+        level: Level::Trouble,
+        findings: vec![finding],
+        ..Process::default()
+    }
+}
+
+impl Overview {
+    /// Adds a failed process for each of these images that is not listed. A repeated name needs as many processes.
+    pub(crate) fn expect(&mut self, images: &[String]) {
+        for image in images {
+            let expected = images.iter().filter(|it| *it == image).count();
+            if self
+                .processes
+                .iter()
+                .filter(|it| it.image == *image)
+                .count()
+                < expected
+            {
+                let remedy =
+                    "start its container in the pod's network, or read why it fails in its log";
+                self.processes.insert(
+                    0,
+                    not_running(image, "is expected, but not running", remedy),
+                );
+                self.level = Level::Trouble;
+            }
+        }
+    }
+}
+
 fn unknown_service(reason: &Unreadable) -> Service {
     let remedy = match reason {
         Unreadable::NeedsToken | Unreadable::NotAStatus => "run `ctl status` in its container",
@@ -195,10 +290,10 @@ fn unknown_service(reason: &Unreadable) -> Service {
         }
     };
     Service {
-        level: UNKNOWN.to_owned(),
+        level: Level::Unknown,
         subject: String::new(),
         findings: vec![Finding {
-            level: UNKNOWN.to_owned(),
+            level: Level::Unknown,
             name: "status".to_owned(),
             cause: reason.to_string(),
             remedy: remedy.to_owned(),

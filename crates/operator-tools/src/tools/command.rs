@@ -13,7 +13,7 @@ pub(crate) enum ToolCommand {
     /// Show status and health
     Status,
     /// Show the pod's processes; exit with 1 unless all are ok
-    Pod,
+    Pod(pod::PodArgs),
     /// Show the effective settings and their sources, with secrets redacted
     Config,
     Logs(log::lines::LogsArgs),
@@ -44,7 +44,7 @@ impl ToolCommand {
     pub(crate) async fn run(self, ctl: &Ctl<'_>) -> Result<(), Failure> {
         match self {
             Self::Status => status::run_status(ctl).await,
-            Self::Pod => pod::run_pod(ctl).await,
+            Self::Pod(args) => pod::run_pod(ctl, &args).await,
             Self::Config => config::run_config(ctl).await,
             Self::Logs(args) => log::lines::run_logs(ctl, args).await,
             Self::Level(args) => log::level::run_level(ctl, args).await,

@@ -172,9 +172,20 @@ fn idle_opens_no_port_is_healthy_and_stops_cleanly() {
         return;
     };
     assert!(health.status.success());
+    let ports = ["tcp", "tcp6", "udp", "udp6"]
+        .map(|table| {
+            std::fs::read_to_string(format!("/proc/{}/net/{table}", init.pid())).unwrap_or_default()
+        })
+        .concat();
     for file in std::fs::read_dir(format!("/proc/{}/fd", init.pid())).unwrap() {
         let target = std::fs::read_link(file.unwrap().path()).unwrap_or_default();
-        assert!(!target.to_string_lossy().starts_with("socket:"));
+        if let Some(inode) = target.to_string_lossy().strip_prefix("socket:[") {
+            assert!(
+                ports
+                    .lines()
+                    .all(|line| line.split_whitespace().nth(9) != inode.strip_suffix(']'))
+            );
+        }
     }
 
     init.signal(Signal::SIGTERM);

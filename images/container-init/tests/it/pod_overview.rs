@@ -333,3 +333,66 @@ fn until_text(browser: &mut Browser, id: &str, text: &str) {
         json!(text)
     ));
 }
+
+#[test]
+fn the_pod_remembers_processes_that_have_failed() {
+    if !is_in_own_network("the_pod_remembers_processes_that_have_failed") {
+        return;
+    }
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
+    let start = || {
+        Wrapped::ready(
+            dir,
+            &[
+                "--",
+                "sh",
+                "-c",
+                "for i in $(seq 600); do [ -e crash ] && exit 3; sleep 0.1; done",
+            ],
+        )
+    };
+    let _idle = Child::start(child::command(BINARY, &["--idle"]));
+    wait::until("the pod listens", || {
+        fs::read_to_string("/proc/net/unix")
+            .unwrap()
+            .contains("/memory/")
+    });
+
+    start().stop();
+    assert_levels(&[], 1, &[]);
+    child::command(BINARY, &["--grace=soon", "--", "true"])
+        .output()
+        .unwrap();
+    assert!(ctl_pod(&[]).1.contains("its configuration is invalid"));
+
+    let _crashing = start();
+    assert_levels(&[], 0, &["ok"]);
+    fs::write(dir.join("crash"), "").unwrap();
+    wait::until("the crash shows", || {
+        ctl_pod(&[]).1.contains("has not returned")
+    });
+    fs::remove_file(dir.join("crash")).unwrap();
+
+    let returned = start();
+    assert!(ctl_pod(&[]).1.starts_with("1 process is ok\n"));
+    assert_levels(&["--expect=container-init"], 0, &["ok"]);
+    assert_levels(
+        &["--expect=container-init,container-init", "--allow-warnings"],
+        1,
+        &["trouble", "ok"],
+    );
+    let _starting = Child::start(child::command(
+        BINARY,
+        &["--startup=file:/nowhere", "--", "sleep", "600"],
+    ));
+    wait::until("the warning shows", || {
+        ctl_pod(&[]).1.contains("--startup has not succeeded")
+    });
+    assert_levels(&["--allow-warnings"], 0, &["warning", "ok"]);
+
+    returned.child.signal(Signal::SIGKILL);
+    wait::until("the kill shows", || {
+        ctl_pod(&[]).1.contains("has not returned")
+    });
+}
