@@ -3,6 +3,7 @@
 mod args;
 #[cfg(test)]
 mod generated;
+mod header_files;
 mod leaf;
 pub(crate) mod leaves_file;
 mod merge;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::anyhow;
-use axum::http::HeaderName;
+use axum::http::{HeaderMap, HeaderName};
 use gathering::json::Pointer;
 use gathering::shard::ShardNumber;
 use management::ConfigError;
@@ -14,6 +14,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
+use super::header_files::{self, HeaderFiles};
 use super::merge::{JsonPointer, pointers};
 use super::url::{Protocol, Target, Template, URL};
 
@@ -44,6 +45,10 @@ pub(super) struct LeafKeys {
     /// Additional client headers to forward, such as `[x-tenant]`.
     #[serde(default)]
     headers: Vec<Header>,
+    /// Fixed request headers, each with the file that holds its value: a path, which may contain `{shard}`, or a list
+    /// with one path per shard. They replace the client's headers of these names.
+    #[serde(default)]
+    header_files: HeaderFiles,
     /// JSON pointers to fields that mark a leaf response as partial, such as `/timed_out`. Any value except `false`,
     /// `null`, 0 and empty ones counts.
     #[serde(default)]
@@ -67,6 +72,8 @@ pub(crate) struct Leaf {
     pub(crate) ca: Option<Arc<[CertificateDer<'static>]>>,
     /// Names of further request headers that leaves get.
     pub(crate) headers: Vec<HeaderName>,
+    /// The fixed headers of each shard. Empty if there are none.
+    pub(crate) fixed_headers: Vec<HeaderMap>,
     /// Pointers to the fields that mark a leaf's response as partial.
     pub(crate) partial: Vec<Pointer>,
 }
@@ -122,6 +129,11 @@ impl Leaf {
             protocol: keys.protocol,
             ca: ca.map_err(|error| field.at("ca").error(error.to_string()))?,
             headers: keys.headers.into_iter().map(|name| name.0).collect(),
+            fixed_headers: header_files::read(
+                &field.at("header-files"),
+                keys.header_files,
+                shards.unwrap_or(1),
+            )?,
             partial: pointers(keys.partial),
         })
     }

@@ -4,7 +4,7 @@ mod group;
 mod sorting;
 
 use gathering::json::Pointer;
-use gathering::merge::builtin::Builtin;
+use gathering::merge::builtin::{Builtin, TableHeader};
 use gathering::merge::group::Group;
 use gathering::merge::nested::EqualLists;
 use gathering::merge::ranking::Texts;
@@ -165,7 +165,10 @@ scalar!(PageParameter(String), PARAMETER, parameter_name);
 words!(
     MergeWord(MergeConfig),
     [
-        ("concat", MergeConfig::Builtin(Builtin::Concat)),
+        (
+            "concat",
+            MergeConfig::Builtin(Builtin::Concat(TableHeader::Unknown))
+        ),
         (
             "object",
             MergeConfig::Builtin(Builtin::Object(EqualLists::Unspecified))

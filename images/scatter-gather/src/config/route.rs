@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::http::HeaderValue;
 use gathering::hedge::HedgeConfig;
 use gathering::json::Pointer;
-use gathering::merge::builtin::Builtin;
+use gathering::merge::builtin::{Builtin, TableHeader};
 use gathering::merge::nested::EqualLists;
 use gathering::policy::{Policy, Quorum};
 use gathering::shard::ShardNumber;
@@ -77,6 +77,9 @@ pub(super) struct RouteKeys {
     /// Whether the `object` merger turns identical lists `[5]` and `[5]` into `[5,5]` (`join`) or `[5]` (`once`).
     /// Defaults to `join` with `split`, and otherwise to `once` with a logged warning.
     equal_lists: Option<Deferred<EqualListsWord>>,
+    /// Whether the tables that `concat` joins begin with a header row. Without this key, equal first rows of CSV and TSV
+    /// are removed, and counted in the response header `Scatter-Removed-Rows`.
+    table_header: Option<bool>,
     /// Maximum size of a request body.
     #[serde(default = "Size::mib::<1>")]
     request_max: Size,
@@ -231,6 +234,19 @@ impl Route {
             let unused = unused.field(field);
             let warning = unused.error("has no effect, because the merger is not `object`");
             warnings.push(warning.to_string());
+        }
+
+        if let Some(has_header) = keys.table_header {
+            let MergeConfig::Builtin(Builtin::Concat(header)) = &mut merge else {
+                return Err(field
+                    .at("table-header")
+                    .error("only `merge: concat` joins tables; remove this key"));
+            };
+            *header = if has_header {
+                TableHeader::Present
+            } else {
+                TableHeader::Absent
+            };
         }
 
         let written_shards = keys.shards.map(|shards| shards.0);

@@ -7,7 +7,7 @@ use crate::config::ANY_ORIGIN;
 
 /// Response headers that scripts of the page may read.
 const EXPOSED: HeaderValue = HeaderValue::from_static(
-    "scatter-coverage, scatter-degraded, scatter-differing, server-timing, retry-after",
+    "scatter-coverage, scatter-degraded, scatter-differing, server-timing, retry-after, scatter-removed-rows",
 );
 /// For how many seconds browsers remember what they may send.
 const PREFLIGHT_MAX_AGE: HeaderValue = HeaderValue::from_static("600");

@@ -176,7 +176,7 @@ impl Caller<'_> {
         if record.json && is_marked_partial(&route.leaf.partial, &record.body) {
             *partial = true;
         }
-        if matches!(route.merge, MergeConfig::Builtin(Builtin::Concat))
+        if matches!(route.merge, MergeConfig::Builtin(Builtin::Concat(_)))
             && is_json_lines(&record.kind)
         {
             // A stream with a single line is valid JSON, but has to be joined with longer streams as text.

@@ -226,6 +226,17 @@ impl Plan<'_> {
             received => path_header(received, shard, self.served.route.shards),
         };
         headers.insert(PATH, path);
+        for (name, value) in self
+            .served
+            .route
+            .leaf
+            .fixed_headers
+            .get(shard.0)
+            .into_iter()
+            .flatten()
+        {
+            headers.insert(name, value.clone());
+        }
         request
     }
 

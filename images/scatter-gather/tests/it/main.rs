@@ -24,6 +24,7 @@ mod outcomes;
 mod peers;
 mod policies;
 mod readme;
+mod real_shards;
 mod responses;
 mod rollout;
 mod sql;

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use serde_json::value::RawValue;
 
 use super::concat;
+pub use super::concat::TableHeader;
 use super::documents::{
     Document, addend_at, all_entries, check_average, documents, entries_and_lengths, list_at,
     number_at, responses,
@@ -32,7 +33,7 @@ const RESPONSE: &str = "the leaf's response";
 #[derive(Clone, Debug, PartialEq)]
 pub enum Builtin {
     /// The lists of all shards as one list, or their texts one after the other.
-    Concat,
+    Concat(TableHeader),
     /// The objects of all shards as one object.
     Object(EqualLists),
     /// The entries with the highest or lowest values.
@@ -62,6 +63,15 @@ pub enum Builtin {
     Vote(Pointer),
     /// The value of the first shard that has one, for the key `keep` of a route.
     Keep(Pointer),
+    /// Like `Keep`, for a member in which leaves repeat a parameter of the page.
+    KeepPage {
+        /// The place of the member.
+        at: Pointer,
+        /// The number that the leaves have got.
+        sent: usize,
+        /// The number that the client has chosen.
+        chosen: usize,
+    },
     /// The first response that has a body.
     First,
     /// The results of several mergers in one object.
@@ -88,7 +98,7 @@ impl Builtin {
         if *self == Self::First || body.is_empty() {
             return Ok(());
         }
-        if *self == Self::Concat {
+        if matches!(self, Self::Concat(_)) {
             return check_concat(body, is_json);
         }
         if !is_json {
@@ -105,7 +115,7 @@ impl Builtin {
 
     fn check_document(&self, document: &RawValue) -> Result<(), MergeError> {
         match self {
-            Self::First | Self::Concat | Self::Keep(_) => Ok(()),
+            Self::First | Self::Concat(_) | Self::Keep(_) | Self::KeepPage { .. } => Ok(()),
             Self::Object(_) if document.get().starts_with('{') || is_null(document) => Ok(()),
             Self::Object(_) => Err(MergeError(
                 "the leaf's response is not a JSON object".to_owned(),
@@ -140,7 +150,7 @@ impl Builtin {
     /// The responses that are incompatible with the others, by their indices among the records, with the reason:
     /// `concat` makes one list or one text, so an HTML page among lists counts as a failed shard.
     pub fn incompatible(&self, records: &[Record]) -> Vec<(usize, String)> {
-        if *self != Self::Concat {
+        if !matches!(self, Self::Concat(_)) {
             return Vec::new();
         }
         concat::incompatible(records)
@@ -170,8 +180,10 @@ impl Builtin {
             });
         }
 
-        if *self == Self::Concat && !responses(records).all(|record| record.json) {
-            return Ok(concat::joined_bodies(responses(records)));
+        if let Self::Concat(header) = self
+            && !responses(records).all(|record| record.json)
+        {
+            return Ok(concat::joined_bodies(responses(records), *header));
         }
         let documents = documents(records)?;
         let mut warnings = Vec::new();
@@ -191,7 +203,7 @@ impl Builtin {
         Ok(match self {
             // This merger does not parse the documents.
             Self::First => String::new(),
-            Self::Concat => {
+            Self::Concat(_) => {
                 let bytes = documents.iter().map(|(_, document)| document.get().len());
                 let mut text = String::with_capacity(bytes.sum());
                 write_list(&mut text, all_entries(documents, &Pointer::default()));
@@ -222,6 +234,16 @@ impl Builtin {
             }
             Self::Vote(at) => vote(documents, at),
             Self::Keep(at) => keep(documents, at, warnings),
+            Self::KeepPage { at, sent, chosen } => {
+                let first = documents.iter().find_map(|(_, document)| at.of(document));
+                let sent = sent.to_string();
+                match first.map(RawValue::get) {
+                    Some(value) if value.trim_matches('"') == sent => {
+                        at.document(&value.replace(&sent, &chosen.to_string()))
+                    }
+                    _ => keep(documents, at, warnings),
+                }
+            }
             Self::Several(mergers) => several(mergers, documents, records, warnings)?,
         })
     }

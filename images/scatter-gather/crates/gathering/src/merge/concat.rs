@@ -5,9 +5,21 @@ use std::cmp::Reverse;
 use serde::de::IgnoredAny;
 
 use super::merged::Merged;
+use super::warning::MergeWarning;
 use crate::json::without_bom;
 use crate::media::{essence, is_json_lines, parameter};
 use crate::record::Record;
+
+/// Whether the texts of a route's leaves begin with a row that names the columns.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum TableHeader {
+    /// They do, and the result has it once.
+    Present,
+    /// Every row is data.
+    Absent,
+    /// The route does not say. Equal first rows of CSV and TSV are taken for a header, with a warning.
+    Unknown,
+}
 
 /// A response with its index among the records of a request.
 type Indexed<'r> = (usize, &'r Record);
@@ -154,10 +166,14 @@ fn charset(record: &Record) -> Option<String> {
 
 /// Joins responses that are not JSON, after [`incompatible`] were removed. JSON responses among them are empty lists,
 /// and are left out.
-pub(super) fn joined_bodies<'r>(responses: impl Iterator<Item = &'r Record>) -> Merged {
+pub(super) fn joined_bodies<'r>(
+    responses: impl Iterator<Item = &'r Record>,
+    header: TableHeader,
+) -> Merged {
+    let mut warnings = Vec::new();
     let responses: Vec<&Record> = responses.filter(|record| !record.json).collect();
     let body = match responses.iter().all(|record| is_text(record)) {
-        true => joined_texts(&responses),
+        true => joined_texts(&responses, header, &mut warnings),
         false => {
             let bodies: Vec<&[u8]> = responses.iter().map(|record| &record.body[..]).collect();
             bodies.concat()
@@ -171,16 +187,26 @@ pub(super) fn joined_bodies<'r>(responses: impl Iterator<Item = &'r Record>) -> 
     Merged {
         kind: labelled.map(|it| it.kind.clone()).unwrap_or_default(),
         body: body.into(),
-        warnings: Vec::new(),
+        warnings,
     }
 }
 
-fn joined_texts(responses: &[&Record]) -> Vec<u8> {
+fn joined_texts(
+    responses: &[&Record],
+    declared: TableHeader,
+    warnings: &mut Vec<MergeWarning>,
+) -> Vec<u8> {
     let Some((first, others)) = responses.split_first() else {
         return Vec::new();
     };
     let first_text = without_bom(&first.body);
-    let header = may_have_header(first).then(|| split_first_row(&first_text).0);
+    let has_header = match declared {
+        TableHeader::Present => true,
+        TableHeader::Absent => false,
+        TableHeader::Unknown => may_have_header(first),
+    };
+    let mut removed = 0;
+    let header = has_header.then(|| split_first_row(&first_text).0);
 
     // Only the first text keeps its byte-order mark.
     let bytes = responses.iter().map(|record| record.body.len() + 1);
@@ -194,10 +220,14 @@ fn joined_texts(responses: &[&Record]) -> Vec<u8> {
             let (first_row, rest) = split_first_row(&text);
             if first_row == header {
                 rows = rest;
+                removed += 1;
             }
         }
         body.extend_from_slice(rows);
         end_line(&mut body);
+    }
+    if removed > 0 && declared == TableHeader::Unknown {
+        warnings.push(MergeWarning::RemovedRows(removed));
     }
     body
 }

@@ -58,7 +58,7 @@ impl Builtin {
     pub fn memory_needed(&self, records: &[Record]) -> usize {
         match self {
             Self::First => 0,
-            Self::Concat => records.iter().map(|record| record.body.len() + 1).sum(),
+            Self::Concat(_) => records.iter().map(|record| record.body.len() + 1).sum(),
             _ => {
                 // With invalid JSON, the merge fails before it needs memory.
                 let need = self.need(&documents(records).unwrap_or_default());
@@ -69,10 +69,16 @@ impl Builtin {
 
     fn need(&self, documents: &[Document<'_>]) -> Need {
         match self {
-            Self::First | Self::Concat | Self::Count(_) | Self::Sum(_) | Self::Average { .. } => {
-                Need::default()
-            }
-            Self::Min(at) | Self::Max(at) | Self::Vote(at) | Self::Keep(at) => {
+            Self::First
+            | Self::Concat(_)
+            | Self::Count(_)
+            | Self::Sum(_)
+            | Self::Average { .. } => Need::default(),
+            Self::Min(at)
+            | Self::Max(at)
+            | Self::Vote(at)
+            | Self::Keep(at)
+            | Self::KeepPage { at, .. } => {
                 // One value after the other is taken apart, and only its text is kept.
                 let mut need = Need::default();
                 for value in documents.iter().filter_map(|(_, document)| at.of(document)) {

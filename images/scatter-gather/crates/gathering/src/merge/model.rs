@@ -144,7 +144,13 @@ fn mergers_agree_with_exact_numbers() {
             lists.collect::<Vec<String>>()
         };
 
-        assert_eq!(entries(&merge(&Builtin::Concat, bodies())), all);
+        assert_eq!(
+            entries(&merge(
+                &Builtin::Concat(crate::merge::builtin::TableHeader::Unknown),
+                bodies()
+            )),
+            all
+        );
         let count = merge(&Builtin::Count(top.clone()), bodies());
         assert_eq!(count, all.len().to_string());
 

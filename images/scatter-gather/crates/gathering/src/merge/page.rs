@@ -69,7 +69,8 @@ impl Builtin {
             merger => slice::from_mut(merger),
         };
         let mut ends = BTreeMap::<Parameter, usize>::new();
-        for merger in mergers {
+        let mut chosen = Vec::new();
+        for merger in mergers.iter_mut() {
             let Self::TopK(topk) = merger else {
                 continue;
             };
@@ -77,6 +78,22 @@ impl Builtin {
                 // If several mergers share a parameter, the leaves must send enough for the longest page.
                 let longest = ends.entry(size).or_default();
                 *longest = end.max(*longest);
+            }
+            if let Some(page) = &topk.page {
+                chosen.extend(page.parameters().cloned().zip([topk.n, topk.offset]));
+            }
+        }
+        for merger in mergers {
+            if let Self::Keep(at) = merger
+                && let Some((parameter, chosen)) = chosen
+                    .iter()
+                    .find(|(parameter, _)| parameter.has_name_of(at))
+            {
+                *merger = Self::KeepPage {
+                    at: at.clone(),
+                    sent: ends.get(parameter).copied().unwrap_or(0),
+                    chosen: *chosen,
+                };
             }
         }
 
@@ -112,6 +129,15 @@ impl Builtin {
 }
 
 // === impl Page ===
+
+impl Parameter {
+    fn has_name_of(&self, member: &Pointer) -> bool {
+        match self {
+            Self::Query(name) => member.name().as_deref() == Some(name),
+            Self::Body(at) => member.name() == at.name(),
+        }
+    }
+}
 
 impl Page {
     fn parameters(&self) -> impl Iterator<Item = &Parameter> {

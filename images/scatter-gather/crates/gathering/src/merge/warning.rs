@@ -6,6 +6,12 @@ use crate::shard::ShardNumber;
 /// A reason why a merged response may not be the one that the user expects.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum MergeWarning {
+    /// `concat` has taken this many rows for repeated headers.
+    #[error(
+        "`concat` has removed {0} first rows that equal that of the first shard; set `table-header: false` \
+         in the route if they are data, or `table-header: true` if they name the columns"
+    )]
+    RemovedRows(usize),
     /// `topk`: a shard may have entries that belong in the result, and has not sent them.
     #[error(
         "shard {shard} sent {sent} entries at {at} and may have others that belong in the \

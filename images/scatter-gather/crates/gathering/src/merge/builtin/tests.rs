@@ -49,8 +49,16 @@ fn each_merger_gives_the_expected_result() {
         ..Group::default()
     });
     for (builtin, bodies, expected) in [
-        (Builtin::Concat, &["[1, 2]", "", "[3]"][..], "[1,2,3]"),
-        (Builtin::Concat, &["a", "b\n"], "a\nb\n"),
+        (
+            Builtin::Concat(TableHeader::Unknown),
+            &["[1, 2]", "", "[3]"][..],
+            "[1,2,3]",
+        ),
+        (
+            Builtin::Concat(TableHeader::Unknown),
+            &["a", "b\n"],
+            "a\nb\n",
+        ),
         (Builtin::First, &["slow", "fast"], "fast"),
         (
             Builtin::Object(EqualLists::Once),
