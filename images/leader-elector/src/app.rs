@@ -93,6 +93,7 @@ fn dispatch(loaded: &Loaded<Args>, early_signal: &EarlySignal) -> anyhow::Result
     match &loaded.subcommand {
         Subcommand::Run => run(loaded, sidecar_config(loaded)?),
         Subcommand::Check(_) => offline::summarize(loaded, &sidecar_config(loaded)?),
+        Subcommand::Own(OwnCommand::Probe(args)) => Ok(exec::probe::main(args)),
         Subcommand::Own(OwnCommand::Exec(args)) => {
             let config =
                 ExecConfig::load(&loaded.args, &loaded.effective, args, &ProcessEnvironment)?;

@@ -40,7 +40,7 @@ pub(crate) use exec::ExecConfig;
 pub use label::LabelConfig;
 pub use original::translate;
 pub use raft::{DiscoveryConfig, PeerAuth, PeerConfig, RaftConfig, TlsFiles};
-pub use subcommands::{ExecArgs, InstallArgs, OwnCommand};
+pub use subcommands::{ExecArgs, InstallArgs, OwnCommand, ProbeArgs};
 
 /// Shortest time to live. With a shorter one, a pause of a busy machine would end leases.
 pub const TTL_MIN: Duration = Duration::from_secs(1);

@@ -8,9 +8,11 @@ mod channel;
 mod deadlines;
 mod long_poll;
 mod network;
+pub(crate) mod probe;
 mod program;
 mod sidecar;
 mod signals;
+mod state_file;
 pub(crate) mod supervisor;
 mod term;
 
@@ -33,6 +35,7 @@ use program::StartFailure;
 use sidecar::{Lease, RequestError, Sidecar};
 pub(crate) use signals::EarlySignal;
 use signals::{Event, Signals};
+use state_file::{Role, StateFile};
 use term::{Outcome, Term};
 
 /// Exit code after a lost lease: `EX_TEMPFAIL` of sysexits.h.
@@ -86,6 +89,12 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
     let sidecar = Sidecar::new(config)?;
     let mut signals = Signals::new().context("exec cannot listen for signals such as SIGTERM")?;
     let mut network = NetworkWatch::new(shared);
+    let state = claim_state_file(config)?;
+    let publish = |role| {
+        if let Some(Err(error)) = state.as_ref().map(|state| state.set(role)) {
+            warn!(%error, "writing the state file failed, so `probe` may give a wrong result");
+        }
+    };
     let mut pause = Duration::ZERO;
     loop {
         let lease = match campaign(&sidecar, pause, &mut signals, &mut network).await? {
@@ -93,10 +102,14 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
             ControlFlow::Break(exit_code) => return Ok(exit_code),
         };
 
+        publish(Role::Leading);
         let outcome = match Term::start(config, &lease) {
             Ok(term) => term.run(&sidecar, &lease, &mut signals, &mut network).await,
             Err(error) => Err(error),
         };
+        if matches!(outcome, Ok(Outcome::Lost | Outcome::Ended(0))) {
+            publish(Role::Waiting);
+        }
         // No process of the command is left, so the next leader need not wait for the deadline.
         sidecar.resign(&lease).await;
 
@@ -119,6 +132,20 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
         }
         pause = RETRY_PAUSE;
     }
+}
+
+/// Only `probe` needs the file, so the default one is optional.
+fn claim_state_file(config: &ExecConfig) -> Result<Option<StateFile>> {
+    let Some(path) = &config.state_file else {
+        return Ok(StateFile::claim(state_file::DEFAULT_PATH.as_ref()).ok());
+    };
+    let state = StateFile::claim(path).with_context(|| {
+        format!(
+            "--state-file {} cannot be used; name a new file in a writable directory",
+            path.display()
+        )
+    })?;
+    Ok(Some(state))
 }
 
 /// Waits for the lease. If this process must exit first, returns the exit code and leaves no lease behind.

@@ -54,7 +54,8 @@ fn describe(agent: &Agent, facts: &mut Facts) {
     }
     let mut vacant = elections.iter().filter(|(_, view)| view.lease.is_none());
     if let Some((name, _)) = vacant.find(|(name, _)| agent.config().elections.contains(name)) {
-        let remedy = "check that an application campaigns and is healthy, and that its sidecar is not paused";
+        let remedy = "check that an application campaigns and is healthy, and that its sidecar is not paused; \
+                      an unmodified application needs `mode: auto`, or `exec` with this sidecar's --http";
         facts.report(
             Level::Warning,
             "leader",

@@ -28,6 +28,7 @@ pub(crate) struct ExecConfig {
     pub(crate) kill_after: Option<Duration>,
     /// Whether this process exits when the lease is lost.
     pub(crate) exit_on_loss: bool,
+    pub(crate) state_file: Option<std::path::PathBuf>,
 }
 
 impl ExecConfig {
@@ -77,6 +78,7 @@ impl ExecConfig {
             ttl,
             kill_after: exec_args.kill_after,
             exit_on_loss: exec_args.exit_on_loss,
+            state_file: exec_args.state_file.clone(),
         })
     }
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use management::{ImageArgs, docs, duration, help};
+use reqwest::header::{HeaderName, HeaderValue};
 
 use super::Args;
 
@@ -29,6 +30,10 @@ pub enum OwnCommand {
     #[command(defer(|exec| help::show_only(exec, &IMAGE_FLAGS)))]
     Exec(ExecArgs),
 
+    /// Pass while `exec` waits for the lease, and check its program while it leads
+    #[command(defer(|probe| help::show_only(probe, &[])))]
+    Probe(ProbeArgs),
+
     /// Copy this binary into a directory, so that the application's container can run `exec`
     #[command(defer(|install| help::show_only(install, &[])))]
     Install(InstallArgs),
@@ -50,10 +55,57 @@ pub struct ExecArgs {
     #[arg(id = "exit-on-loss", long, num_args = 0)]
     pub exit_on_loss: bool,
 
+    /// File in which `probe` finds the state of this process [default: /dev/shm/leader-exec]
+    #[arg(id = "state-file", long, value_name = "FILE")]
+    pub state_file: Option<PathBuf>,
+
     /// The program and its arguments.
     #[arg(value_name = "COMMAND", required = true, trailing_var_arg = true)]
     #[arg(help = "The program and its arguments. It gets the fencing token in LEADER_TOKEN")]
     pub command: Vec<OsString>,
+}
+
+/// The arguments of `probe`.
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+pub struct ProbeArgs {
+    /// Check that a GET request for this URL returns a status from 200 to 399
+    #[arg(long, value_name = "URL", conflicts_with_all = ["tcp", "command"])]
+    pub url: Option<reqwest::Url>,
+
+    /// Header for --url, as NAME:VALUE. May be repeated
+    #[arg(id = "header", long, value_name = "HEADER", requires = "url", value_parser = header)]
+    pub headers: Vec<(HeaderName, HeaderValue)>,
+
+    /// Check that this address accepts a connection
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "command")]
+    pub tcp: Option<String>,
+
+    /// Timeout of --url and --tcp
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration::parse)]
+    pub timeout: Duration,
+
+    /// For liveness: pass without a check for this long after each takeover
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
+    pub startup: Duration,
+
+    /// For readiness: also fail in the first 3 seconds of waiting, or the first 2 minutes after a crash
+    #[arg(long, num_args = 0)]
+    pub ready: bool,
+
+    /// The --state-file of `exec` [default: /dev/shm/leader-exec]
+    #[arg(id = "state-file", long, value_name = "FILE")]
+    pub state_file: Option<PathBuf>,
+
+    /// Check that this command succeeds
+    #[arg(value_name = "COMMAND", trailing_var_arg = true, required_unless_present_any = ["url", "tcp"])]
+    pub command: Vec<OsString>,
+}
+
+fn header(text: &str) -> Result<(HeaderName, HeaderValue), &'static str> {
+    text.split_once(':')
+        .and_then(|(name, value)| Some((name.parse().ok()?, value.trim().parse().ok()?)))
+        .ok_or("expected NAME:VALUE, such as Host:shop.example")
 }
 
 /// The arguments of `install`.

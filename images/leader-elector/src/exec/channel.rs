@@ -37,6 +37,8 @@ pub(super) enum SupervisorEvent {
     Extended(Deadlines),
     /// All processes of the command have got `SIGTERM`.
     Terminated,
+    /// The command has succeeded, but has left processes behind.
+    Daemonized,
     /// The first process of the command has exited. Others may still run.
     Exited {
         exit_code: u8,

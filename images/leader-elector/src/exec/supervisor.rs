@@ -133,6 +133,7 @@ impl Supervisor {
     fn reap(&mut self) {
         // The signal is taken first, so that a later exit wakes this process again.
         let _ = self.child_signals.read_signal();
+        let mut has_succeeded = false;
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
             if self.command == Some(pid) {
                 self.command = None;
@@ -140,7 +141,11 @@ impl Supervisor {
                     exit_code: program::exit_code(status),
                     by_itself: !self.is_stopping,
                 });
+                has_succeeded = !self.is_stopping && program::exit_code(status) == 0;
             }
+        }
+        if has_succeeded && descendants::has_children() {
+            report(&SupervisorEvent::Daemonized);
         }
     }
 

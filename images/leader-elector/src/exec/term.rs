@@ -183,6 +183,13 @@ impl Term {
                 self.deadlines = deadlines
             }
             SupervisorEvent::Extended(_) => {}
+            SupervisorEvent::Daemonized => {
+                if !self.has_stop_request {
+                    warn!(
+                        "the command has exited and left processes in the background; stopping them. Keep a daemon in the foreground, as with `cron -f`"
+                    );
+                }
+            }
             SupervisorEvent::Terminated => {
                 if matches!(self.outcome, Outcome::Lost) {
                     self.stop("the lease was not renewed in time");

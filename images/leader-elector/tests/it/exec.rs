@@ -2,6 +2,7 @@
 
 mod faults;
 mod network;
+mod probe;
 
 use std::net::SocketAddr;
 use std::path::Path;

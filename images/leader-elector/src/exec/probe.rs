@@ -1,0 +1,99 @@
+//! `leader-elector probe`: passes on a follower, and runs the program's own check on the leader.
+
+use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use management::{blocking, duration};
+use reqwest::Url;
+
+use super::state_file::{self, DEFAULT_PATH, Role};
+use crate::config::ProbeArgs;
+
+/// A new instance gets a free lease within this time. Readiness before that would end a rollout too early.
+const FIRST_ATTEMPT: Duration = Duration::from_secs(3);
+/// If the next leader fails too, its readiness probe notices that within this time.
+const UNREADY_AFTER_FAILURE: Duration = Duration::from_mins(2);
+
+pub(crate) fn main(args: &ProbeArgs) -> ExitCode {
+    match probe(args) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            // A fatal error would also become the termination message of the program's container.
+            let _ = writeln!(std::io::stderr(), "{error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn probe(args: &ProbeArgs) -> Result<()> {
+    let path = args.state_file.as_deref().unwrap_or(DEFAULT_PATH.as_ref());
+    let state = state_file::read(path).with_context(|| {
+        format!(
+            "`leader-elector exec` is not running, or its --state-file is not {}",
+            path.display()
+        )
+    })?;
+
+    match state.role {
+        Role::Leading if state.age() >= args.startup => return check(args),
+        Role::Waiting if args.ready => ensure!(
+            state.age() >= FIRST_ATTEMPT,
+            "exec has only just requested the lease"
+        ),
+        Role::WaitingAfterFailure if args.ready => ensure!(
+            state.age() >= UNREADY_AFTER_FAILURE,
+            "unready for 2 minutes, because the program has failed or was killed here; read the log of the previous container"
+        ),
+        Role::Leading | Role::Waiting | Role::WaitingAfterFailure => {}
+    }
+    Ok(())
+}
+
+fn check(args: &ProbeArgs) -> Result<()> {
+    if let [program, arguments @ ..] = &args.command[..] {
+        let error = Command::new(program).args(arguments).exec();
+        return Err(error)
+            .with_context(|| format!("the check {} cannot be started", program.display()));
+    }
+
+    let checking = async {
+        if let Some(address) = &args.tcp {
+            tokio::net::TcpStream::connect(address)
+                .await
+                .with_context(|| format!("connecting to {address} failed"))?;
+        }
+        match &args.url {
+            Some(url) => get(url, args).await,
+            None => Ok(()),
+        }
+    };
+    let runtime = blocking::runtime(1)?;
+    let result = runtime.block_on(async { tokio::time::timeout(args.timeout, checking).await });
+    runtime.shutdown_background();
+    result.ok().with_context(|| {
+        format!(
+            "the program did not respond within {}",
+            duration::format(args.timeout)
+        )
+    })?
+}
+
+/// Like the kubelet, accepts any certificate and each status from 200 to 399.
+async fn get(url: &Url, args: &ProbeArgs) -> Result<()> {
+    let builder = http_client::builder(&[url.as_str()])
+        .no_proxy()
+        .tls_danger_accept_invalid_certs(true);
+    let request = http_client::build(builder)?
+        .get(url.clone())
+        .headers(args.headers.iter().cloned().collect());
+    let status = request.send().await?.status();
+    ensure!(
+        status.is_success() || status.is_redirection(),
+        "{} responded with status {status}",
+        url.path()
+    );
+    Ok(())
+}

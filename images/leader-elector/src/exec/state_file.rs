@@ -1,0 +1,98 @@
+//! The file in which `exec` tells `probe` whether it leads.
+//!
+//! `exec` locks the file for as long as it runs. In Kubernetes, `/dev/shm` belongs to the pod, so the next `exec` also
+//! learns that the container has died while it led.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+use std::time::Duration;
+
+use rustix::fs::{FlockOperation, OFlags, fcntl_lock};
+use rustix::process::{Flock, FlockType, fcntl_getlk};
+use rustix::time::{ClockId, clock_gettime};
+use serde::{Deserialize, Serialize};
+
+pub(super) const DEFAULT_PATH: &str = "/dev/shm/leader-exec";
+/// Each record has this length, so that one write replaces it.
+const RECORD_BYTES: usize = 128;
+
+#[derive(Clone, Copy, Deserialize, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Role {
+    Waiting,
+    /// Like `Waiting`, but the last command has failed or was killed.
+    WaitingAfterFailure,
+    Leading,
+}
+
+#[derive(Deserialize, Serialize)]
+pub(super) struct Record {
+    pub(super) role: Role,
+    /// The time since the machine's boot.
+    since: Duration,
+}
+
+impl Record {
+    pub(super) fn age(&self) -> Duration {
+        uptime().saturating_sub(self.since)
+    }
+}
+
+pub(super) struct StateFile(File);
+
+impl StateFile {
+    /// Fails if another `exec` uses the file, or if it has other content.
+    pub(super) fn claim(path: &Path) -> io::Result<Self> {
+        let file = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o644)
+            .custom_flags(OFlags::NOFOLLOW.bits().cast_signed())
+            .open(path)?;
+        fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive)
+            .map_err(|_| io::Error::other("another exec uses it"))?;
+
+        let has_failed = file.metadata()?.len() > 0 && read_record(&file)?.role == Role::Leading;
+        let state = Self(file);
+        state.set(if has_failed {
+            Role::WaitingAfterFailure
+        } else {
+            Role::Waiting
+        })?;
+        Ok(state)
+    }
+
+    pub(super) fn set(&self, role: Role) -> io::Result<()> {
+        let mut record = serde_json::to_vec(&Record {
+            role,
+            since: uptime(),
+        })?;
+        record.resize(RECORD_BYTES, b' ');
+        self.0.write_all_at(&record, 0)
+    }
+}
+
+/// Reads the state of the running `exec`.
+pub(super) fn read(path: &Path) -> io::Result<Record> {
+    let file = File::open(path)?;
+    if fcntl_getlk(&file, &Flock::from(FlockType::ReadLock))?.is_none() {
+        return Err(io::Error::other("its exec has exited"));
+    }
+    read_record(&file)
+}
+
+fn read_record(file: &File) -> io::Result<Record> {
+    let mut record = [b' '; RECORD_BYTES];
+    let length = file.read_at(&mut record, 0)?;
+    serde_json::from_slice(&record[..length]).map_err(|_| io::Error::other("it has other content"))
+}
+
+fn uptime() -> Duration {
+    clock_gettime(ClockId::Boottime)
+        .try_into()
+        .unwrap_or_default()
+}
