@@ -1,6 +1,6 @@
 {{- $pod := dict "spec" (deepCopy .Values.pod) }}
 {{- $workload := dict "kind" "Deployment" "metadata" (dict "name" .Release.Name) "spec" (dict "template" $pod) }}
-{{- $state := dict "release" .Release "workload" $workload "values" .Values.sidecars }}
+{{- $state := dict "root" . "release" .Release "workload" $workload "values" .Values.sidecars }}
 {{- include "container-patterns.add-sidecars" $state }}
 {{- if not $pod.metadata }}
   {{- fail "no sidecar is enabled; add one, as in --set sidecars.metrics-adapter=true" }}

@@ -5,6 +5,9 @@ The name has a hash of the content. So a change rolls the pods, and a mistake st
 */}}
 {{- define "container-patterns.configure" }}
   {{- $file := eq .name "ambassador-proxy" | ternary "nutcracker.yml" (printf "%s.yml" .name) }}
+  {{- if .values.templated }}
+    {{- include "container-patterns.expand" (list .state.root .values "config") }}
+  {{- end }}
   {{- $files := .values.files | default dict }}
   {{- with .values.config }}
     {{- $_ := set $files $file . }}
@@ -21,7 +24,7 @@ The name has a hash of the content. So a change rolls the pods, and a mistake st
   {{- range $volume.sources }}
     {{- if .configMap }}
       {{- if not (or .configMap.optional (hasKey $data $file) $.values.secret) }}
-        {{- fail (printf "sidecars.%s.config: found nothing, expected the content of %s" $.name $file) }}
+        {{- fail (printf "%s.%s.config: found nothing, expected the content of %s" $.state.key $.name $file) }}
       {{- end }}
       {{- if $data }}
         {{- $suffix := printf "%s-%s" $.name (toJson $data | sha256sum | trunc 10) }}
@@ -45,9 +48,32 @@ The name has a hash of the content. So a change rolls the pods, and a mistake st
   {{- end }}
 {{- end }}
 
+{{/* Takes (list ROOT MAPPING KEY), and renders each text below that key as a template. The results stay texts. */}}
+{{- define "container-patterns.expand" }}
+  {{- $root := index . 0 }}
+  {{- $parent := index . 1 }}
+  {{- $key := index . 2 }}
+  {{- $value := get $parent $key }}
+  {{- if kindIs "map" $value }}
+    {{- range keys $value }}
+      {{- include "container-patterns.expand" (list $root $value .) }}
+    {{- end }}
+  {{- else if kindIs "slice" $value }}
+    {{- $items := list }}
+    {{- range $value }}
+      {{- $holder := dict "item" . }}
+      {{- include "container-patterns.expand" (list $root $holder "item") }}
+      {{- $items = append $items $holder.item }}
+    {{- end }}
+    {{- $_ := set $parent $key $items }}
+  {{- else if and (kindIs "string" $value) $value }}
+    {{- $_ := set $parent $key (tpl $value $root) }}
+  {{- end }}
+{{- end }}
+
 {{/* Checks the outermost keys of a configuration that is given as a mapping. */}}
 {{- define "container-patterns.check-config" }}
-  {{- $path := printf "sidecars.%s.config" .name }}
+  {{- $path := printf "%s.%s.config" $.state.key .name }}
   {{- $known := include (printf "container-patterns.keys.%s" .name) . | trim | splitList " " }}
   {{- if kindIs "string" .values.config }}
   {{- else if eq .name "ambassador-proxy" }}

@@ -4,7 +4,7 @@
   {{- $_ := set .addition.metadata.annotations "container-patterns/election" $election }}
   {{- range $key, $remedy := dict "election" "election" "backend" "raft or env" }}
     {{- if hasKey $.config $key }}
-      {{- fail (printf "sidecars.leader-elector.config.%s has no effect; set %s beside config instead" $key $remedy) }}
+      {{- fail (printf "%s.leader-elector.config.%s has no effect; set %s beside config instead" $.state.key $key $remedy) }}
     {{- end }}
   {{- end }}
 
@@ -27,38 +27,16 @@
   {{- end }}
   {{- if .values.handover }}
     {{- if or .values.exec (ne (.config.mode | default "") "auto") }}
-      {{- fail "sidecars.leader-elector.handover needs `config: {mode: auto}`, and does not work with exec" }}
+      {{- fail (printf "%s.leader-elector.handover needs `config: {mode: auto}`, and does not work with exec" $.state.key) }}
     {{- end }}
     {{- include "container-patterns.apply-component" (list .addition "leader-handover") }}
   {{- end }}
   {{- if .values.exec }}
     {{- include "container-patterns.exec" . }}
+  {{- else if .values.wrapProbes }}
+    {{- fail (printf "%s.leader-elector.wrapProbes needs `exec`, with the name of the container" .state.key) }}
   {{- end }}
   {{- include "container-patterns.grant-rules" . }}
-{{- end }}
-
-{{/* Runs the command of a container only while its pod leads. */}}
-{{- define "container-patterns.exec" }}
-  {{- include "container-patterns.find-application" (list . "exec") }}
-  {{- include "container-patterns.apply-component" (list .addition "leader-exec") }}
-  {{- $application := .application }}
-  {{- if not $application.command }}
-    {{- fail (printf "sidecars.leader-elector.exec: the container %s has no command, and Helm cannot see that of its image; set `command` in the container" $application.name) }}
-  {{- end }}
-
-  {{- $mount := merge (dict "readOnly" true) (first (last .addition.spec.initContainers).volumeMounts) }}
-  {{- $_ := set $application "volumeMounts" (append ($application.volumeMounts | default list) $mount) }}
-  {{- $binary := printf "%s/leader-elector" $mount.mountPath }}
-  {{- if ne (first $application.command) $binary }}
-    {{- $_ := set $application "command" (concat (list $binary "exec" "--") $application.command) }}
-  {{- end }}
-
-  {{- /* The program's ports are closed in every pod but one, so these probes would restart the others. */}}
-  {{- range $key, $probe := pick $application "startupProbe" "livenessProbe" "readinessProbe" }}
-    {{- if not ($probe | default dict).exec }}
-      {{- $_ := unset $application $key }}
-    {{- end }}
-  {{- end }}
 {{- end }}
 
 {{/* Gives the sidecar a token with the permissions in .rules. */}}

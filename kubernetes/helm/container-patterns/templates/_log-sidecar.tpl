@@ -4,7 +4,7 @@
 
   {{- with .values.logDir }}
     {{- if not (isAbs .) }}
-      {{- fail (printf "sidecars.log-sidecar.logDir: found %q, expected an absolute path" .) }}
+      {{- fail (printf "%s.log-sidecar.logDir: found %q, expected an absolute path" $.state.key .) }}
     {{- end }}
     {{- if not (include "container-patterns.mounts-for" (list $.application .) | fromYamlArray) }}
       {{- $mount := dict "name" "log-sidecar-logs" "mountPath" . }}
@@ -42,7 +42,7 @@
     {{- end }}
   {{- end }}
   {{- if not (include "container-patterns.mounts-for" (list $container $path) | fromYamlArray) }}
-    {{- fail (printf "sidecars.log-sidecar: %s is on no volume of the container %s; set logDir to the directory of the logs, or name another container" $path $sidecar.application.name) }}
+    {{- fail (printf "%s.log-sidecar: %s is on no volume of the container %s; set logDir to the directory of the logs, or name another container" $sidecar.state.key $path $sidecar.application.name) }}
   {{- end }}
 {{- end }}
 

@@ -3,12 +3,12 @@
   {{- $state := .state }}
   {{- $spec := $state.workload.spec }}
   {{- $values := kindIs "map" .values.raft | ternary .values.raft dict }}
-  {{- include "container-patterns.check" (list "sidecars.leader-elector.raft" $values (dict "storageClassName" "string" "size" "string" "disruptionBudget" "bool")) }}
+  {{- include "container-patterns.check" (list (printf "%s.leader-elector.raft" $.state.key) $values (dict "storageClassName" "string" "size" "string" "disruptionBudget" "bool")) }}
   {{- if ne $state.workload.kind "StatefulSet" }}
-    {{- fail (printf "sidecars.leader-elector.raft needs the volumes of a StatefulSet; for a %s, leave the key out to use a Lease" $state.workload.kind) }}
+    {{- fail (printf "%s.leader-elector.raft needs the volumes of a StatefulSet; for a %s, leave the key out to use a Lease" $.state.key $state.workload.kind) }}
   {{- end }}
   {{- if and (has (int $spec.replicas) (list 1 2)) (not .config.expect) }}
-    {{- fail "sidecars.leader-elector.raft needs at least 3 replicas; leave the key out to use a Lease" }}
+    {{- fail (printf "%s.leader-elector.raft needs at least 3 replicas; leave the key out to use a Lease" $.state.key) }}
   {{- end }}
   {{- include "container-patterns.apply-component" (list .addition "leader-elector-raft") }}
 

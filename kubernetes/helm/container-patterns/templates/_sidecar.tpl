@@ -23,7 +23,7 @@ with these members:
     {{- range $own := $existing }}
       {{- range get $added $key }}
         {{- if eq .name $own.name }}
-          {{- fail (printf "sidecars.%s: the pod already has a container or volume %q; rename or remove it" $.name .name) }}
+          {{- fail (printf "%s.%s: the pod already has a container or volume %q; rename or remove it" $.state.key $.name .name) }}
         {{- end }}
       {{- end }}
     {{- end }}
@@ -36,12 +36,18 @@ with these members:
 {{/* Applies the user's image, resources, security context and variables. */}}
 {{- define "container-patterns.override" }}
   {{- $securityKeys := splitList " " "allowPrivilegeEscalation appArmorProfile capabilities privileged procMount readOnlyRootFilesystem runAsGroup runAsNonRoot runAsUser seLinuxOptions seccompProfile" }}
-  {{- include "container-patterns.check-keys" (list (printf "sidecars.%s.securityContext" .name) .values.securityContext $securityKeys) }}
-  {{- include "container-patterns.check-keys" (list (printf "sidecars.%s.resources" .name) .values.resources (list "claims" "limits" "requests")) }}
+  {{- include "container-patterns.check-keys" (list (printf "%s.%s.securityContext" $.state.key .name) .values.securityContext $securityKeys) }}
+  {{- include "container-patterns.check-keys" (list (printf "%s.%s.resources" $.state.key .name) .values.resources (list "claims" "limits" "requests")) }}
 
   {{- range $container := .addition.spec.initContainers }}
     {{- with $.state.values.registry }}
       {{- $_ := set $container "image" (printf "%s/%s" (trimSuffix "/" .) (base $container.image)) }}
+    {{- end }}
+    {{- with $.values.imagePullPolicy | default $.state.values.imagePullPolicy }}
+      {{- if not (has . (list "Always" "IfNotPresent" "Never")) }}
+        {{- fail (printf "%s: found the imagePullPolicy %q, expected Always, IfNotPresent or Never" $.state.key .) }}
+      {{- end }}
+      {{- $_ := set $container "imagePullPolicy" . }}
     {{- end }}
     {{- range $key, $value := pick $.values "image" "resources" "securityContext" }}
       {{- if $value }}
@@ -87,7 +93,7 @@ with these members:
     {{- end }}
   {{- end }}
   {{- if not $sidecar.application }}
-    {{- fail (printf "sidecars.%s.%s: found %q, expected the name of a container: %s" $sidecar.name $key $wanted (join ", " $names)) }}
+    {{- fail (printf "%s.%s.%s: found %q, expected the name of a container: %s" $sidecar.state.key $sidecar.name $key $wanted (join ", " $names)) }}
   {{- end }}
 {{- end }}
 
@@ -104,7 +110,7 @@ with these members:
     {{- $_ := set $.container "args" (concat $.container.args (list "--process" .)) }}
   {{- else }}
     {{- if and (gt (len .state.pod.spec.containers) 1) (not .config.process) }}
-      {{- fail "sidecars.container-init.process: the pod has several containers, so name the program to watch, such as nginx" }}
+      {{- fail (printf "%s.container-init.process: the pod has several containers, so name the program to watch, such as nginx" $.state.key) }}
     {{- end }}
   {{- end }}
 {{- end }}

@@ -1,14 +1,14 @@
 {{/* Checks .values of the state, and replaces them by a copy that has a mapping for each enabled sidecar. */}}
 {{- define "container-patterns.read-values" }}
-  {{- $common := dict "enabled" "bool" "config" "map string" "files" "map" "secret" "string" "env" "map" "image" "string" "resources" "map" "securityContext" "map" "volumeMounts" "slice" }}
+  {{- $common := dict "enabled" "bool" "config" "map string" "templated" "bool" "files" "map" "secret" "string" "env" "map" "image" "string" "imagePullPolicy" "string" "resources" "map" "securityContext" "map" "volumeMounts" "slice" }}
   {{- $keys := dict
       "ambassador-proxy" $common
       "metrics-adapter" $common
       "container-init" (merge (dict "container" "string" "process" "string") $common)
       "log-sidecar" (merge (dict "container" "string" "logDir" "string") $common)
-      "leader-elector" (merge (dict "election" "string" "exec" "string" "service" "number" "handover" "bool" "raft" "bool map") $common)
+      "leader-elector" (merge (dict "election" "string" "exec" "string" "wrapProbes" "bool" "service" "number" "handover" "bool" "raft" "bool map") $common)
       "podMonitor" (dict "enabled" "bool" "labels" "map") }}
-  {{- $top := dict "registry" "string" }}
+  {{- $top := dict "registry" "string" "imagePullPolicy" "string" "name" "string" "workloads" "map" }}
   {{- range keys $keys }}
     {{- $_ := set $top . "bool map" }}
   {{- end }}
@@ -17,15 +17,15 @@
     {{- fail "the values have no mapping of sidecars; check the spelling, or write `sidecars: {}` for none" }}
   {{- end }}
   {{- $given := deepCopy .values }}
-  {{- include "container-patterns.check" (list "sidecars" $given $top) }}
-  {{- $values := pick $given "registry" }}
-  {{- range $name, $value := omit $given "registry" }}
+  {{- include "container-patterns.check" (list .key $given $top) }}
+  {{- $values := pick $given "registry" "imagePullPolicy" "name" }}
+  {{- range $name, $value := omit $given "registry" "imagePullPolicy" "name" "workloads" }}
     {{- if kindIs "invalid" $value }}
-      {{- fail (printf "sidecars.%s: found nothing, expected true, false or a mapping" $name) }}
+      {{- fail (printf "%s.%s: found nothing, expected true, false or a mapping" $.key $name) }}
     {{- else if kindIs "bool" $value }}
       {{- $value = dict "enabled" $value }}
     {{- end }}
-    {{- include "container-patterns.check" (list (printf "sidecars.%s" $name) $value (get $keys $name)) }}
+    {{- include "container-patterns.check" (list (printf "%s.%s" $.key $name) $value (get $keys $name)) }}
     {{- if dig "enabled" true $value }}
       {{- $_ := set $values $name $value }}
     {{- end }}

@@ -1,5 +1,5 @@
 {{/*
-Renders a template that has one workload, adds sidecars to that workload, and appends the objects that they need.
+Renders a template with workloads, adds sidecars to them, and appends the objects that they need.
 
   include "container-patterns.workload" (list . "NAME OF THE TEMPLATE" .Values.sidecars)
 */}}
@@ -9,29 +9,48 @@ Renders a template that has one workload, adds sidecars to that workload, and ap
   {{- end }}
   {{- $root := index . 0 }}
   {{- $template := index . 1 }}
+  {{- $values := index . 2 }}
+  {{- $key := include "container-patterns.values-key" (list $root.Values $values) | default "sidecars" }}
   {{- $kinds := list "Deployment" "StatefulSet" "DaemonSet" "ReplicaSet" "Job" "CronJob" }}
 
   {{- $objects := list }}
   {{- $workloads := list }}
+  {{- $rollouts := list }}
   {{- range regexSplit `(?m)^---(\s.*?)??$` (include $template $root) -1 }}
     {{- with fromYaml . }}
       {{- if .Error }}
-        {{- fail (printf "the template %q is not valid YAML: %s" $template .Error) }}
+        {{- fail (printf "the template %q is not valid YAML: %s; if the chart itself uses the value `%s`, choose another key" $template .Error $key) }}
       {{- end }}
       {{- $objects = append $objects . }}
       {{- if has .kind $kinds }}
         {{- $workloads = append $workloads . }}
+      {{- else if and (eq (toString .kind) "Rollout") (.spec).template }}
+        {{- $rollouts = append $rollouts . }}
       {{- end }}
     {{- end }}
   {{- end }}
 
   {{- if $objects }}
-    {{- if ne (len $workloads) 1 }}
-      {{- fail (printf "the template %q has %d workloads, expected exactly one of %s" $template (len $workloads) (join ", " $kinds)) }}
+    {{- if not (kindIs "map" $values) }}
+      {{- fail "the values have no mapping of sidecars; check the spelling, write `sidecars: {}` for none, or choose another key if the chart has its own list `sidecars`" }}
     {{- end }}
-    {{- $state := dict "release" $root.Release "workload" (first $workloads) "values" (index . 2) }}
-    {{- include "container-patterns.add-sidecars" $state }}
-    {{- range concat $objects $state.objects }}
+    {{- /* Beside a single other workload, a Rollout gets sidecars only on request. */}}
+    {{- if or (ne (len $workloads) 1) $values.workloads }}
+      {{- $workloads = concat $workloads $rollouts }}
+    {{- end }}
+    {{- if not $workloads }}
+      {{- fail (printf "the template %q has no workload, expected one of %s or a Rollout with a pod template" $template (join ", " $kinds)) }}
+    {{- end }}
+    {{- include "container-patterns.check-workloads" (list $key $values $workloads) }}
+
+    {{- range $workloads }}
+      {{- $state := dict "root" $root "release" $root.Release "workload" . "values" $values "key" $key }}
+      {{- include "container-patterns.select-values" $state }}
+      {{- include "container-patterns.add-sidecars" $state }}
+      {{- include "container-patterns.claim-objects" $state }}
+      {{- $objects = concat $objects $state.objects }}
+    {{- end }}
+    {{- range $objects }}
       {{- printf "\n---\n%s\n" (toYaml .) }}
     {{- end }}
   {{- end }}
@@ -40,6 +59,7 @@ Renders a template that has one workload, adds sidecars to that workload, and ap
 {{/*
 Changes .workload as .values ask, and sets .objects. The other templates get the same dictionary, with these members:
 
+  .key       the place of the values, for messages
   .name      the prefix of the names of all objects
   .selector  a label that only the pods of this workload have
   .pod       the pod template
@@ -50,11 +70,12 @@ Changes .workload as .values ask, and sets .objects. The other templates get the
     {{- $spec = $spec.jobTemplate.spec }}
   {{- end }}
   {{- $_ := set . "pod" $spec.template }}
+  {{- $_ := set . "key" (.key | default "sidecars") }}
+  {{- include "container-patterns.read-values" . }}
   {{- $_ := set . "name" (include "container-patterns.name" .) }}
   {{- $_ := set . "namespace" (.workload.metadata.namespace | default .release.Namespace) }}
   {{- $_ := set . "selector" (dict "container-patterns/workload" .name) }}
   {{- $_ := set . "objects" list }}
-  {{- include "container-patterns.read-values" . }}
 
   {{- /* Each is put first, so log-sidecar starts first and stops last. */}}
   {{- range list "leader-elector" "container-init" "ambassador-proxy" "metrics-adapter" "log-sidecar" }}
@@ -74,7 +95,7 @@ Changes .workload as .values ask, and sets .objects. The other templates get the
 
 {{/* The workload's name together with the release's. It leaves room for a suffix in the name of a Service. */}}
 {{- define "container-patterns.name" }}
-  {{- $name := .workload.metadata.name | required "the workload needs metadata.name" }}
+  {{- $name := .values.name | default .workload.metadata.name | required "the workload needs metadata.name" }}
   {{- if not (contains .release.Name $name) }}
     {{- $name = printf "%s-%s" .release.Name $name }}
   {{- end }}
@@ -82,19 +103,4 @@ Changes .workload as .values ask, and sets .objects. The other templates get the
     {{- $name = printf "%s-%s" (trunc 45 $name) (sha256sum $name | trunc 8) }}
   {{- end }}
   {{- replace "." "-" $name }}
-{{- end }}
-
-{{/* Takes (list STATE SUFFIX OBJECT), names the object, and appends it to the state's objects. */}}
-{{- define "container-patterns.add-object" }}
-  {{- $state := index . 0 }}
-  {{- $object := index . 2 }}
-  {{- $metadata := dict "name" (printf "%s-%s" $state.name (index . 1)) "namespace" $state.namespace "labels" $state.selector }}
-  {{- /* Helm runs a hook before it creates the ordinary objects, so the hook's own objects must be earlier hooks. */}}
-  {{- $annotations := $state.workload.metadata.annotations | default dict }}
-  {{- with get $annotations "helm.sh/hook" }}
-    {{- $weight := sub (get $annotations "helm.sh/hook-weight" | int) 1 | toString }}
-    {{- $_ := set $metadata "annotations" (dict "helm.sh/hook" . "helm.sh/hook-weight" $weight) }}
-  {{- end }}
-  {{- include "container-patterns.patch" (list $object (dict "metadata" $metadata)) }}
-  {{- $_ := set $state "objects" (append $state.objects $object) }}
 {{- end }}

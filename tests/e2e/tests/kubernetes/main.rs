@@ -18,6 +18,7 @@ mod replicas;
 mod shop;
 mod short;
 mod sidecars;
+mod singleton;
 
 /// The directory with the manifests of these tests, from the root of the workspace.
 const WORKLOADS: &str = "tests/e2e/tests/kubernetes/workloads";

@@ -66,6 +66,7 @@ fn prepare_all_sidecars(namespace: &Namespace) -> Result<String> {
 fn only_labelled_pods_get_working_sidecars() -> Result<()> {
     kubernetes::test(|namespace| {
         install_policies(namespace)?;
+        check_rollout(namespace)?;
         let chart = Chart::for_each_helm()?.pop().context("Helm")?;
         chart.edit("templates/deployment.yaml", |text| {
             text.replace("imagePullPolicy:", COMMAND)
@@ -99,4 +100,28 @@ fn only_labelled_pods_get_working_sidecars() -> Result<()> {
         })
         .map(drop)
     })
+}
+
+/// A revision of an Argo Rollout gets the election of that Rollout, and its annotated resources.
+fn check_rollout(namespace: &Namespace) -> Result<()> {
+    let metadata = serde_json::json!({"metadata": {
+        "labels": {"container-patterns/leader-elector": "enabled", "rollouts-pod-template-hash": "6d5f"},
+        "annotations": {"container-patterns/leader-elector-cpu-limit": "250m"},
+        "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "my-shop-6d5f", "uid": "1"}],
+    }});
+    let pod = namespace.kubectl(&[
+        "run",
+        "trial",
+        "--namespace=default",
+        "--dry-run=server",
+        "--output=yaml",
+        "--image",
+        TOOLS_IMAGE,
+        &format!("--overrides={metadata}"),
+    ])?;
+    ensure!(
+        pod.contains("election: my-shop\n") && pod.contains("cpu: 250m"),
+        "{pod}"
+    );
+    Ok(())
 }

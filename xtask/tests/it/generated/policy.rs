@@ -17,7 +17,8 @@ const ELECTION: &str = r#"    - name: owner
         object.metadata.?ownerReferences[?0].name.or(object.metadata.?name).orValue("default")
     - name: suffix
       expression: >-
-        "pod-template-hash" in object.metadata.labels ? variables.owner.find("-[^-]+$") :
+        "pod-template-hash" in object.metadata.labels || "rollouts-pod-template-hash" in object.metadata.labels ?
+        variables.owner.find("-[^-]+$") :
         "job-name" in object.metadata.labels ? variables.owner.find("-[0-9]{8}$") : ""
     - name: election
       expression: >-
@@ -108,6 +109,18 @@ fn patches(name: &str) -> Vec<String> {
             let value = format!("object.spec.containers[0].?securityContext.?{key}");
             let copy = add(
                 &format!("{SIDECAR}/securityContext/{key}"),
+                &format!("{value}.value()"),
+            );
+            patches.push(when(&format!("{value}.hasValue()"), &copy));
+        }
+    }
+    for resource in ["cpu", "memory"] {
+        for bound in ["request", "limit"] {
+            let value = format!(
+                r#"object.metadata.?annotations[?"container-patterns/{name}-{resource}-{bound}"]"#
+            );
+            let copy = add(
+                &format!("{SIDECAR}/resources/{bound}s/{resource}"),
                 &format!("{value}.value()"),
             );
             patches.push(when(&format!("{value}.hasValue()"), &copy));

@@ -1,5 +1,7 @@
 //! Renders a chart from `helm create` with the library chart, under each version of Helm.
 
+mod real_charts;
+
 use std::fs;
 
 use e2e::helm::{Chart, block};
@@ -114,6 +116,7 @@ fn each_kind_of_workload_gets_the_containers_of_the_components() {
             "ReplicaSet",
             "Job",
             "CronJob",
+            "Rollout",
         ] {
             chart.set_workload(&workload(kind).to_string()).unwrap();
             let objects = render(&chart, "one", &block("sidecars:").unwrap());
@@ -134,7 +137,7 @@ fn each_kind_of_workload_gets_the_containers_of_the_components() {
                     "beat"
                 ])
             );
-            assert_eq!(beat.get("livenessProbe"), None);
+            assert_eq!(beat["livenessProbe"]["exec"]["command"][1], "probe");
             assert_eq!(
                 find(&objects, "Role", "one-shop-elector")["rules"][1]["resourceNames"],
                 json!(["one-shop"])
@@ -241,6 +244,12 @@ fn mistakes_fail_with_their_place_and_a_remedy() {
             "needs the volumes of a StatefulSet",
         ),
         ("leader-elector: {handover: true}", "mode: auto"),
+        ("leader-elector: {wrapProbes: true}", "needs `exec`"),
+        ("workloads: {web: {}}", "the last words of one-shop"),
+        (
+            "imagePullPolicy: always, metrics-adapter: true",
+            "expected Always",
+        ),
         (
             "container-init: {resources: {limit: {}}}",
             r#"resources: found the key "limit""#,
