@@ -59,6 +59,26 @@ fn django_in_compose() -> Result<()> {
 }
 
 #[test]
+fn one_of_three_crons_runs() -> Result<()> {
+    const RUNNING: &str = "for id in $(docker compose ps -q cron); do docker top $id -o pid,comm; done | grep -c sleep";
+    let reader = Reader::new()?;
+    reader.save_files_of(GUIDE)?;
+    reader.run(
+        "sed 's/cron, -f/sleep, 10m/' cron.yml > compose.yml
+         openssl rand -hex 16 > token; chmod a+r token; docker compose up -d --scale cron=3",
+    )?;
+    reader.wait_for(RUNNING, "1")?;
+
+    let counts = reader.run(&format!("docker compose restart -t 0 elector 2>/dev/null; for i in $(seq 10); do {RUNNING} || true; sleep 0.3; done"))?;
+    ensure!(
+        counts.lines().all(|count| count == "0" || count == "1"),
+        "{counts}"
+    );
+    reader.run("for id in $(docker compose ps -q cron); do if docker top $id -o pid,comm | grep -q sleep; then docker stop $id; break; fi; done")?;
+    reader.wait_for(RUNNING, "1")
+}
+
+#[test]
 fn django_in_plain_docker() -> Result<()> {
     let reader = Reader::new()?;
     reader.save_files_of(GUIDE)?;
