@@ -20,13 +20,7 @@ pub(crate) fn run() -> Result<()> {
     let images = all_images()?;
     of_images(&images)?;
     of_configurations(&images)?;
-    of_components()
-}
-
-/// Rewrites the blocks of the Helm chart, and the admission policies.
-fn of_components() -> Result<()> {
-    let test = ["test", "--package", "xtask", "--test", "it", "generated::"];
-    run_command(cargo(&test).env("DOCS_WRITE", "1"))
+    crate::generated::write()
 }
 
 /// Rewrites the schemas and the tables of configuration keys.

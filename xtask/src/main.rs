@@ -16,6 +16,7 @@ mod docs;
 mod end_to_end;
 mod first_example;
 mod fresh;
+mod generated;
 mod images;
 mod kubernetes;
 mod lint;

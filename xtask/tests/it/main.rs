@@ -3,7 +3,6 @@
 mod benchmarks;
 mod cycles;
 mod features;
-mod generated;
 mod layers;
 mod names;
 mod recipes;

@@ -1,12 +1,12 @@
 //! Generates the Helm chart's blocks and the admission policies from the kustomize components.
 //!
-//! `cargo xtask docs` writes the files. Otherwise the test fails if one is stale.
+//! `cargo xtask docs` writes the files, and a test fails if one is stale.
 
 mod policy;
 
+use anyhow::{Context, Result};
+use e2e::root;
 use serde_json::Value;
-
-use crate::{read, root};
 
 const SIDECARS: [&str; 5] = [
     "ambassador-proxy",
@@ -26,6 +26,10 @@ const BLOCKS: [(&str, &str); 8] = [
     ("label-role", "leader-label/role.yaml"),
     ("pod-monitor", "pod-monitor/pod-monitor.yaml"),
 ];
+
+fn read(path: &str) -> String {
+    std::fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
 
 /// The first document of a file among the components, without its comments.
 fn component(path: &str) -> String {
@@ -72,8 +76,8 @@ fn chart_blocks() -> String {
     text
 }
 
-#[test]
-fn the_chart_and_the_policies_are_current() {
+/// The path and the content of each generated file.
+fn files() -> Vec<(String, String)> {
     let mut files = vec![(
         "kubernetes/helm/container-patterns/templates/_generated.tpl".to_owned(),
         chart_blocks(),
@@ -85,10 +89,22 @@ fn the_chart_and_the_policies_are_current() {
         )
     }));
 
-    for (path, text) in files {
-        if std::env::var_os("DOCS_WRITE").is_some() {
-            std::fs::write(root().join(&path), &text).expect("a writable tree");
-        }
+    files
+}
+
+pub(crate) fn write() -> Result<()> {
+    for (path, text) in files() {
+        std::fs::write(root().join(&path), text).with_context(|| format!("writing {path}"))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn the_chart_and_the_policies_are_current() {
+    if std::env::var_os("DOCS_WRITE").is_some() {
+        write().unwrap();
+    }
+    for (path, text) in files() {
         assert!(
             read(&path) == text,
             "{path} is stale; run `cargo xtask docs`"
