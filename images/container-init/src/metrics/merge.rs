@@ -6,7 +6,8 @@
 
 use std::collections::HashMap;
 
-use anyhow::anyhow;
+use anyhow::bail;
+use metrics_text::Line;
 
 /// The endings of the series that belong to a histogram or a summary.
 const ENDINGS: [&str; 3] = ["_bucket", "_sum", "_count"];
@@ -65,32 +66,30 @@ pub(super) fn join(ours: &str, program: &str) -> anyhow::Result<String> {
 impl<'p> Exposition<'p> {
     fn parse(text: &'p str) -> anyhow::Result<Self> {
         let mut exposition = Self::default();
-        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
-            if let Some(comment) = line.strip_prefix('#') {
-                exposition.add_comment(comment.trim_start());
-            } else if !line.is_empty() {
-                let sample = Sample::parse(line)
-                    .ok_or_else(|| anyhow!("line {number} is not in Prometheus' text format"))?;
-                let name = exposition.family_of(sample.name);
-                exposition.family(name).samples.push(sample);
+        for (number, line) in (1..).zip(text.lines()) {
+            match Line::parse(line) {
+                Ok(Line::Sample(sample)) if !sample.name.is_empty() => {
+                    let name = exposition.family_of(sample.name);
+                    exposition.family(name).samples.push(Sample {
+                        name: sample.name,
+                        labels: sample.labels,
+                        value: sample.written_value,
+                        is_marked: false,
+                    });
+                }
+                Ok(Line::Sample(_)) | Err(_) => {
+                    bail!("line {number} is not in Prometheus' text format")
+                }
+                Ok(Line::Help(name, help)) => {
+                    exposition.family(name).help = Some(help).filter(|it| !it.is_empty())
+                }
+                Ok(Line::Type(name, kind @ ("counter" | "gauge" | "histogram" | "summary"))) => {
+                    exposition.family(name).kind = Some(kind)
+                }
+                Ok(Line::Type(..) | Line::Other) => {}
             }
         }
         Ok(exposition)
-    }
-
-    fn add_comment(&mut self, comment: &'p str) {
-        let mut words = comment.splitn(3, ' ');
-        let keyword = words.next();
-        let Some(name) = words.next().filter(|name| is_name(name)) else {
-            return;
-        };
-        match (keyword, words.next()) {
-            (Some("HELP"), help) => self.family(name).help = help,
-            (Some("TYPE"), Some(kind @ ("counter" | "gauge" | "histogram" | "summary"))) => {
-                self.family(name).kind = Some(kind);
-            }
-            _ => {}
-        }
     }
 
     /// Removes the series with the creation time of another metric. The text format has them as metrics of their own,
@@ -157,52 +156,8 @@ impl<'p> Exposition<'p> {
     }
 }
 
-impl<'p> Sample<'p> {
-    fn parse(line: &'p str) -> Option<Self> {
-        let (name, rest) = line.split_at(line.find(['{', ' ', '\t'])?);
-        let (labels, rest) = match rest.trim_start().strip_prefix('{') {
-            Some(rest) => {
-                let (labels, rest) = rest.split_at(closing_brace(rest)?);
-                // The Java client writes a comma after the last label, which OpenMetrics does not allow.
-                (labels.trim().trim_end_matches(','), &rest[1..])
-            }
-            None => ("", rest),
-        };
-        let value = rest.split_whitespace().next()?;
-        let is_valid = is_name(name) && value.parse::<f64>().is_ok();
-        is_valid.then_some(Self {
-            name,
-            labels,
-            value,
-            is_marked: false,
-        })
-    }
-}
-
-/// The position of the brace that ends the labels. A value in quotes may contain braces and escaped quotes.
-fn closing_brace(labels: &str) -> Option<usize> {
-    let mut is_quoted = false;
-    let mut bytes = labels.bytes().enumerate();
-    while let Some((position, byte)) = bytes.next() {
-        match byte {
-            b'\\' if is_quoted => _ = bytes.next(),
-            b'"' => is_quoted = !is_quoted,
-            b'}' if !is_quoted => return Some(position),
-            _ => {}
-        }
-    }
-    None
-}
-
 fn has_source(labels: &str) -> bool {
     labels.starts_with("source=") || labels.contains("\",source=\"")
-}
-
-fn is_name(text: &str) -> bool {
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == ':';
-    !text.is_empty()
-        && !text.starts_with(|c: char| c.is_ascii_digit())
-        && text.chars().all(is_allowed)
 }
 
 #[cfg(test)]
