@@ -242,3 +242,16 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="ServiceInTrouble",job="broken"}', value: 1}
+
+  - name: on the page of a whole pod, a neighbour neither hides nor causes an alert
+    interval: 1m
+    input_series:
+      - {series: 'log_sidecar_lost_bytes_total{job="pod",input="log-sidecar"}', values: _x20 1x10}
+      - {series: 'mgmt_log_events_total{job="pod",input="ambassador-proxy",level="error"}', values: 0x30}
+      - {series: 'net_errors_total{job="pod",input="ambassador-proxy",kind="upstream"}', values: 0+60x30}
+      - {series: 'build_info{job="pod",input="workqueue-worker",image="workqueue-worker"}', values: 1x30}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="LogSidecarLinesLost",job="pod"}', value: 1}

@@ -2,6 +2,7 @@
 # about each alert.
 #
 # Processes with the same labels `namespace` and `job` are one group of leader-elector, or one work queue.
+# With metrics-adapter's --pod-metrics, the processes of a pod have one `instance`, and differ in `input`.
 #
 # Where a rule looks for errors in the last 2 minutes, `for` is longer than that. So a short outage, such as a
 # rollout, has left the range before the alert fires.
@@ -43,7 +44,7 @@ groups:
         expr: |
           ambassador_proxy_server_live == 0
           or increase(ambassador_proxy_server_err_total[2m]) > 0
-            and on (namespace, job, instance) mgmt_check_passing{check="servers"} == 0
+            and on (namespace, job, instance, input) mgmt_check_passing{check="servers"} == 0
           or (
             (
               increase(ambassador_proxy_server_err_total[2m]) > 0
@@ -66,7 +67,7 @@ groups:
           max by (namespace, job, pod, instance) (
             mgmt_check_passing{check="leaves"} == 0
             or increase(scatter_gather_leaf_answers_total[2m]) == 0
-              and on (namespace, job, instance, route)
+              and on (namespace, job, instance, input, route)
               increase(scatter_gather_shards_total{status=~"failed|timeout|rejected"}[2m]) > 0
           )
         for: 3m
@@ -113,7 +114,7 @@ groups:
           or (
             log_sidecar_lost_bytes_total > 0
             unless last_over_time(log_sidecar_lost_bytes_total[1h] offset 15m)
-            unless on (namespace, job, instance) mgmt_log_events_total{level="error"} == 0
+            unless on (namespace, job, instance, input) mgmt_log_events_total{level="error"} == 0
           )
         labels: {severity: warning}
         annotations:
@@ -124,9 +125,9 @@ groups:
         expr: |
           max by (namespace, job, pod, instance) (
             (increase(net_errors_total{kind="upstream"}[2m]) > 0 or mgmt_check_passing{check="token"} == 0)
-            and on (namespace, job, instance) build_info{image="workqueue-worker"}
+            and on (namespace, job, instance, input) build_info{image="workqueue-worker"}
             # The process that serves the queue has a check `token` too.
-            unless on (namespace, job, instance) workqueue_worker_done_total
+            unless on (namespace, job, instance, input) workqueue_worker_done_total
           )
         for: 5m
         labels: {severity: warning}

@@ -10,6 +10,7 @@ mod blast;
 mod java;
 mod jmx;
 mod memory;
+mod merging;
 mod programs;
 mod socket;
 mod statsd;
@@ -22,7 +23,12 @@ const COLLECTD: &str = "collectd";
 pub(crate) const IMAGE: Image = Image {
     name: "metrics-adapter",
     peer: (COLLECTD, "collectd"),
-    programs: &[("collectd", "-h"), ("java", "-version"), ("javac", "")],
+    programs: &[
+        ("collectd", "-h"),
+        ("java", "-version"),
+        ("javac", ""),
+        ("prometheus", "--version"),
+    ],
     packages: &[],
     pinned: true,
     ordinary: "statsd lines per CPU second: counters, one per datagram",
@@ -34,6 +40,7 @@ pub(crate) const IMAGE: Image = Image {
         ("statsd", statsd::run),
         ("memory", memory::run),
         ("jmx", jmx::run),
+        ("merging", merging::run),
     ],
     soak: None,
 };

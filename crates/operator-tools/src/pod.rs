@@ -11,4 +11,17 @@ pub mod memory;
 pub(crate) mod overview;
 pub(crate) mod view;
 
-pub use announcement::announce;
+pub use announcement::{announce, find};
+
+/// The admin addresses of the processes that have crashed.
+pub async fn crashed() -> Vec<std::net::SocketAddr> {
+    let absent = tokio::task::spawn_blocking(memory::query)
+        .await
+        .ok()
+        .and_then(Result::ok);
+    absent
+        .unwrap_or_default()
+        .into_keys()
+        .filter_map(|member| member.admin)
+        .collect()
+}

@@ -66,3 +66,37 @@ fn succeeds(command: &mut Command) -> bool {
 fn not_installed(name: &str) -> ! {
     skip::now(format!("{name} is not installed"))
 }
+
+/// Runs the test with this name again in a new network namespace. Returns true in that second run.
+///
+/// # Panics
+/// The test fails there.
+#[must_use]
+pub fn is_in_own_network(test: &str) -> bool {
+    const VARIABLE: &str = "TEST_HAS_OWN_NETWORK";
+    if std::env::var_os(VARIABLE).is_some() {
+        return true;
+    }
+    let unshare = || {
+        let mut command = command("unshare");
+        command.args([
+            "--net",
+            "sh",
+            "-c",
+            r#"ip link set lo up && exec "$@""#,
+            "sh",
+        ]);
+        command
+    };
+    program("ip");
+    namespaces(&["--net"]);
+
+    let mut again = unshare();
+    again
+        .arg(std::env::current_exe().unwrap())
+        .env(VARIABLE, "1");
+    let output = again.args(["--exact", test]).output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.contains("ok. 1 passed"), "{report}");
+    false
+}

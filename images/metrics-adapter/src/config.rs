@@ -13,6 +13,7 @@ mod inputs;
 mod jmx;
 mod keys;
 mod native;
+mod prometheus;
 mod pulled;
 mod pushed;
 mod remote;
@@ -99,6 +100,8 @@ pub struct Config {
     pub ingest: Option<IngestConfig>,
     /// Pulled inputs in their order; names differ.
     pub pulled: Vec<PulledConfig>,
+    /// Whether our processes in the pod are inputs.
+    pub pod_metrics: bool,
     /// `/probe`: modules by name, and which targets they may be used on.
     pub modules: Vec<ModuleConfig>,
     /// Allowlist of `/probe`. An empty list allows nothing.
@@ -158,6 +161,9 @@ impl Config {
             Request::Statsd { args, statsd } => statsd::load(args, statsd),
             Request::Jmx { args, jmx } => jmx::load(args, jmx, env),
         }?;
+        let (Request::Own { args, .. } | Request::Statsd { args, .. } | Request::Jmx { args, .. }) =
+            request;
+        prometheus::add_flags(&mut config, args, env)?;
         config.check_addresses()?;
         config.warnings.extend(config.file_warnings());
         Ok(config)
@@ -178,6 +184,7 @@ impl Config {
             web,
             ingest: None,
             pulled: Vec::new(),
+            pod_metrics: args.pod_metrics,
             modules: Vec::new(),
             targets: Vec::new(),
             pull: args.pull,

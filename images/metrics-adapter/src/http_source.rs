@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Client, RequestBuilder};
+use reqwest::{Client, RequestBuilder, Response};
 
 use crate::config::Remote;
 use crate::scrape::Failure;
@@ -41,8 +41,8 @@ impl HttpSource {
         if let Some(tls) = &remote.tls {
             builder = builder.tls_backend_preconfigured(tls.as_ref().clone());
         }
-        let client = http_client::build(builder)
-            .context("cannot set up the HTTP client of a Jolokia or JSON input")?;
+        let client =
+            http_client::build(builder).context("cannot set up the HTTP client of an input")?;
         Ok(Self {
             client,
             remote: remote.clone(),
@@ -69,11 +69,24 @@ impl HttpSource {
     }
 
     async fn send(&self, request: RequestBuilder) -> Result<Vec<u8>, Failure> {
+        self.body(self.begin(request).await?).await
+    }
+
+    /// Sends a GET request, and returns as soon as the headers have arrived.
+    pub(crate) async fn response(&self) -> Result<Response, Failure> {
+        self.begin(self.client.get(&self.remote.url)).await
+    }
+
+    async fn begin(&self, request: RequestBuilder) -> Result<Response, Failure> {
         let request = match &self.remote.credentials {
             Some((name, password)) => request.basic_auth(name, Some(password.expose())),
             None => request,
         };
-        let response = request.send().await.map_err(http_client::Error::from)?;
+        Ok(request.send().await.map_err(http_client::Error::from)?)
+    }
+
+    /// Reads the body of a response with status 200.
+    pub(crate) async fn body(&self, response: Response) -> Result<Vec<u8>, Failure> {
         let status = response.status();
         let body = http_client::body(response, self.body_bytes_max).await;
         if status == 200 {

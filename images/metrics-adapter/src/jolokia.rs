@@ -108,6 +108,7 @@ impl Jolokia {
         let scraped = blocking(move || {
             let mut state = state.lock();
             Scraped {
+                page: None,
                 families: state.apply(beans),
                 rules: state.rules.counters(),
             }

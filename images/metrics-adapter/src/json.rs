@@ -66,6 +66,7 @@ impl Json {
         let parse = move || families(&body, &config.prefix, &config.mapping, config.strict);
         let families = blocking(parse).await??;
         Ok(Scraped {
+            page: None,
             families,
             ..Scraped::default()
         })

@@ -11,6 +11,7 @@
 //! Blocking work, as for JMX, runs on threads of its own.
 
 mod close;
+mod pod;
 mod probes;
 mod snapshot;
 mod source;
@@ -31,6 +32,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
+pub(crate) use self::pod::Sidecars;
 use crate::config::{PullLimits, PulledConfig, size};
 use crate::scrape::{Failure, Scraped};
 pub use close::close;
@@ -68,6 +70,7 @@ pub struct Deadlines {
 #[derive(Clone, Debug)]
 struct LastSuccess {
     families: Arc<Vec<Family>>,
+    page: Option<Arc<exposition::source::Source>>,
     at: Instant,
 }
 
@@ -212,10 +215,9 @@ impl Pulled {
     #[must_use]
     pub fn has_data(&self) -> bool {
         let state = self.state();
-        state
-            .good
-            .as_ref()
-            .is_some_and(|good| !good.families.is_empty())
+        state.good.as_ref().is_some_and(|good| {
+            !good.families.is_empty() || good.page.as_ref().is_some_and(|page| !page.is_empty())
+        })
     }
 
     /// Whether no scrape has run for this long.
@@ -262,7 +264,9 @@ impl Pulled {
     fn late(&self) -> Snapshot {
         self.counters().timeouts.fetch_add(1, Ordering::Relaxed);
         let state = self.state();
-        let young = |good: &LastSuccess| good.at.elapsed() <= self.limits.stale_max;
+        // A direct scrape of a slow page has no series either.
+        let young =
+            |good: &LastSuccess| good.at.elapsed() <= self.limits.stale_max && good.page.is_none();
         let Some(good) = state.good.clone().filter(young) else {
             return self.snapshot(
                 &state,
@@ -281,6 +285,11 @@ impl Pulled {
         result: Result<(), Failure>,
     ) -> Snapshot {
         Snapshot {
+            page: state
+                .good
+                .as_ref()
+                .filter(|_| result.is_ok())
+                .and_then(|good| good.page.clone()),
             families: families.unwrap_or_default(),
             labels: self.config.labels.clone(),
             jmx: self.source.is_jmx().then(|| snapshot::JmxScrapeStats {
@@ -318,6 +327,11 @@ impl Pulled {
             + wait
                 .saturating_duration_since(now)
                 .max(self.scrape_timeout() * 2);
+        let end = if self.config.kind.is_prometheus() {
+            wait
+        } else {
+            end
+        };
         let pulled = Arc::clone(self);
         self.tasks
             .spawn(async move { pulled.run(number, end, permit).await });
@@ -409,8 +423,14 @@ impl Pulled {
         let result = match result {
             Ok(scraped) => {
                 let families = self.limited(scraped.families);
+                if let Some(page) = &scraped.page {
+                    self.counters()
+                        .dropped
+                        .fetch_add(page.dropped, Ordering::Relaxed);
+                }
                 state.good = Some(LastSuccess {
                     families: Arc::new(families),
+                    page: scraped.page,
                     at: Instant::now(),
                 });
                 state.rules = scraped.rules;

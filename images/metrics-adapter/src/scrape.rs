@@ -1,6 +1,9 @@
 //! The result of scraping a pull input, whatever its type.
 
+use std::sync::Arc;
+
 use exposition::Family;
+use exposition::source::Source;
 use jmx_rules::RuleCounters;
 
 /// Result of a scrape.
@@ -10,6 +13,8 @@ pub struct Scraped {
     pub families: Vec<Family>,
     /// Counters of the rules. All are zero for an input without rules.
     pub rules: RuleCounters,
+    /// The page of a Prometheus input.
+    pub page: Option<Arc<Source>>,
 }
 
 /// Why a scrape failed.

@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 use crate::auth::Auth;
 use crate::config::{Config, Mode, PullLimits, WebConfig};
 use crate::ingest::{Ingest, IngestConfig};
-use crate::pull::{InputContext, Probes, Pulled};
+use crate::pull::{InputContext, Probes, Pulled, Sidecars};
 use crate::watched_rules::WatchedRules;
 
 /// Maximum number of scrape responses that are rendered concurrently.
@@ -50,6 +50,8 @@ pub(crate) struct Live {
     pub pulled: Vec<Arc<Pulled>>,
     /// Targets of `/probe`.
     pub probes: Arc<Probes>,
+    /// `None` without `--pod-metrics`.
+    pub sidecars: Option<Sidecars>,
     pub auth: Auth,
     pub web: WebConfig,
 }
@@ -122,6 +124,15 @@ impl AppState {
 // === impl Live ===
 
 impl Live {
+    /// The sidecars that the last scrape has found, and the configured inputs.
+    pub(crate) fn inputs(&self) -> Vec<Arc<Pulled>> {
+        self.sidecars
+            .iter()
+            .flat_map(Sidecars::inputs)
+            .chain(self.pulled.iter().cloned())
+            .collect()
+    }
+
     /// Creates the inputs of a configuration. Inputs that are unchanged since `previous` keep their connections, last
     /// results and counters. Also returns the settings of push inputs, whose sockets are bound only once.
     pub(crate) fn new(
@@ -151,6 +162,7 @@ impl Live {
         let live = Self {
             pulled: pulled.collect::<anyhow::Result<_>>()?,
             probes,
+            sidecars: config.pod_metrics.then(Sidecars::default),
             auth: Auth::new(config.web.users.clone()),
             web: config.web,
         };

@@ -1,17 +1,18 @@
 //! Tests `ctl pod` and the pod's page. Each test has a network namespace of its own, as a pod does.
 
+use std::fs;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{self, UnixDatagram};
 use std::path::Path;
 use std::sync::Arc;
-use std::{env, fs};
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 use testing::chromium::Browser;
+use testing::needs::is_in_own_network;
 use testing::server::Server;
 use testing::{Child, Signal, child, free_address, http, wait};
 
@@ -52,37 +53,6 @@ impl Pod {
         let headers = [&[("Authorization", &*bearer), ("X-Mgmt", "1")], headers].concat();
         http::call(self.address, method, path, &headers, "").unwrap()
     }
-}
-
-/// Runs the test with this name again in a new network namespace. Returns true in that second run.
-fn is_in_own_network(test: &str) -> bool {
-    const VARIABLE: &str = "TEST_HAS_OWN_NETWORK";
-    if env::var_os(VARIABLE).is_some() {
-        return true;
-    }
-    let unshare = || {
-        let mut command = testing::needs::command("unshare");
-        command.args([
-            "--net",
-            "sh",
-            "-c",
-            r#"ip link set lo up && exec "$@""#,
-            "sh",
-        ]);
-        command
-    };
-    testing::needs::program("ip");
-    testing::needs::namespaces(&["--net"]);
-
-    let mut again = unshare();
-    again.arg(env::current_exe().unwrap()).env(VARIABLE, "1");
-    let output = again
-        .args(["--exact", &format!("pod_overview::{test}")])
-        .output()
-        .unwrap();
-    let report = String::from_utf8_lossy(&output.stdout);
-    assert!(report.contains("ok. 1 passed"), "{report}");
-    false
 }
 
 fn ctl_pod(flags: &[&str]) -> (i32, String) {
@@ -132,7 +102,7 @@ fn broken(dir: &Path) -> Wrapped {
 
 #[test]
 fn ctl_succeeds_only_if_all_processes_are_ok() {
-    if !is_in_own_network("ctl_succeeds_only_if_all_processes_are_ok") {
+    if !is_in_own_network("pod_overview::ctl_succeeds_only_if_all_processes_are_ok") {
         return;
     }
     let dir = tempdir().unwrap();
@@ -184,7 +154,7 @@ fn ctl_succeeds_only_if_all_processes_are_ok() {
 
 #[test]
 fn only_listed_reads_are_forwarded_and_never_the_token() {
-    if !is_in_own_network("only_listed_reads_are_forwarded_and_never_the_token") {
+    if !is_in_own_network("pod_overview::only_listed_reads_are_forwarded_and_never_the_token") {
         return;
     }
     let mut pod = Pod::start();
@@ -245,7 +215,7 @@ fn only_listed_reads_are_forwarded_and_never_the_token() {
 
 #[test]
 fn false_announcements_are_ignored_or_unknown() {
-    if !is_in_own_network("false_announcements_are_ignored_or_unknown") {
+    if !is_in_own_network("pod_overview::false_announcements_are_ignored_or_unknown") {
         return;
     }
     let _malformed = [
@@ -274,7 +244,7 @@ fn false_announcements_are_ignored_or_unknown() {
 
 #[test]
 fn a_browser_gets_from_the_link_to_each_neighbour() {
-    if !is_in_own_network("a_browser_gets_from_the_link_to_each_neighbour") {
+    if !is_in_own_network("pod_overview::a_browser_gets_from_the_link_to_each_neighbour") {
         return;
     }
     let dir = tempdir().unwrap();
@@ -336,7 +306,7 @@ fn until_text(browser: &mut Browser, id: &str, text: &str) {
 
 #[test]
 fn the_pod_remembers_processes_that_have_failed() {
-    if !is_in_own_network("the_pod_remembers_processes_that_have_failed") {
+    if !is_in_own_network("pod_overview::the_pod_remembers_processes_that_have_failed") {
         return;
     }
     let dir = tempdir().unwrap();
@@ -361,6 +331,10 @@ fn the_pod_remembers_processes_that_have_failed() {
 
     start().stop();
     assert_levels(&[], 1, &[]);
+    child::command(BINARY, &["--", "/no/such/program"])
+        .output()
+        .unwrap();
+    assert_levels(&[], 1, &["trouble"]);
     child::command(BINARY, &["--grace=soon", "--", "true"])
         .output()
         .unwrap();

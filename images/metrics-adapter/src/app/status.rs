@@ -19,17 +19,14 @@ const REPAIR_LINES: &str =
 /// Adds the results of the last scrapes and the counters of the sockets. No input is scraped for this.
 pub(super) fn describe(app: &AppState, facts: &mut Facts) {
     let live = app.live();
+    let inputs = live.inputs();
     facts.note("metrics endpoint", &app.listener.addr().to_string());
-    add_scraped("Pulled inputs", &live.pulled, Duration::MAX, facts);
+    add_scraped("Pulled inputs", &inputs, Duration::MAX, facts);
     // A target that is not probed any more may have been removed on purpose.
     let targets = live.probes.sessions();
     add_scraped("Targets", &targets, event_lifetime(), facts);
 
-    let mut has_data = live
-        .pulled
-        .iter()
-        .chain(&targets)
-        .any(|input| input.has_data());
+    let mut has_data = inputs.iter().chain(&targets).any(|input| input.has_data());
     if let Some(ingest) = &app.ingest {
         let listeners = ingest.listener_counters();
         let counters = ingest.counters();
@@ -50,7 +47,7 @@ pub(super) fn describe(app: &AppState, facts: &mut Facts) {
         }
         add_relays(&ingest.relay_counters(), facts);
     }
-    losses::count_pulled(live.pulled.iter().chain(&targets), &app.counters, facts);
+    losses::count_pulled(inputs.iter().chain(&targets), &app.counters, facts);
     if !has_data {
         let remedy = "check that the application sends to an input's address, or that the adapter is scraped and its rules match";
         facts.report(Level::Warning, "data", "no input has any data", remedy);
@@ -63,7 +60,10 @@ fn add_scraped(title: &str, inputs: &[Arc<Pulled>], failure_lifetime: Duration, 
         &["Name", "State", "Address"],
         &["Scrapes", "Failures", "Timeouts"],
     );
-    for input in inputs {
+    // The finding names the first input of its level, which should be one that is still down.
+    let mut inputs = inputs.to_vec();
+    inputs.sort_by_key(|input| input.is_up() != Some(false));
+    for input in &inputs {
         let problem = input.counters().outcomes.assess();
         let (level, state) = match input.last_result() {
             None => (Level::Warning, "not scraped yet".to_owned()),

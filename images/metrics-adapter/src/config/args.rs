@@ -27,6 +27,14 @@ pub struct Args {
     #[arg(long, value_name = "[HOST]:PORT", default_value = ":9125", value_delimiter = ',',
           value_parser = listen_address)]
     pub statsd_listen: Vec<String>,
+
+    /// Metrics endpoint of another program to merge into ours. NAME becomes its label `input`. Repeatable
+    #[arg(long, value_name = "[NAME=]URL", value_delimiter = ',')]
+    pub prometheus: Vec<String>,
+
+    /// Also serve the metrics of all our sidecars in the pod
+    #[arg(long)]
+    pub pod_metrics: bool,
     /// Path of the metrics endpoint. In statsd_exporter mode, use `--web.telemetry-path`
     #[arg(long, value_name = "PATH", default_value = "/metrics", value_parser = http_path)]
     pub metrics_path: String,
@@ -72,7 +80,7 @@ pub struct Args {
 /// Limits of pull inputs.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct PullLimits {
-    /// Timeout for JMX, Jolokia and JSON inputs if the scraper sends none
+    /// Timeout for JMX, Jolokia, JSON and Prometheus inputs if the scraper sends none
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration::parse)]
     pub scrape_timeout: Duration,
     /// Upper limit on the timeout that a scraper sends
@@ -84,11 +92,11 @@ pub struct PullLimits {
     /// When a JMX, Jolokia or JSON input times out, serve its last result up to this age
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration::parse)]
     pub stale_max: Duration,
-    /// Maximum size of a JSON or Jolokia response. Parsing a Jolokia response takes about 15 times its size in memory
+    /// Maximum size of a JSON, Jolokia or Prometheus response. Parsing a Jolokia response takes about 15 times its size in memory
     #[arg(long, value_name = "BYTES", default_value_t = 16 << 20,
           value_parser = bytes::within(1024..=1 << 30))]
     pub body_bytes_max: u64,
-    /// Maximum number of series per JMX, Jolokia or JSON input; the rest are dropped
+    /// Maximum number of series per JMX, Jolokia, JSON or Prometheus input; the rest are dropped
     #[arg(long, value_name = "COUNT", default_value_t = 200_000,
           value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub pulled_series_max: u64,

@@ -19,7 +19,7 @@ const FILE_BYTES_MAX: u64 = 8 << 20;
 const PATHS: [&str; 4] = ["rules", "mapping", "key-store", "trust-store"];
 
 /// A digest that includes secrets, so it is never shown.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Fingerprint([u8; 32]);
 
 struct Digester<'a> {

@@ -75,6 +75,10 @@ fn kind_of(
             let remote = remote(at, env, remote_kind)?;
             Ok(PulledKind::Jolokia { remote, rules })
         }
+        PulledSource::Prometheus => Ok(PulledKind::Prometheus {
+            remote: remote(at, env, remote_kind)?,
+            is_sidecar: false,
+        }),
         PulledSource::Json => {
             let keys: JsonKeys = at.deserialize()?;
             let remote = remote(at, env, remote_kind)?;

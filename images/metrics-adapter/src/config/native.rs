@@ -128,7 +128,12 @@ fn inputs(
                     return Err(input
                         .error("another input has the same name: give each input its own `name`"));
                 }
-                config.pulled.push(pulled);
+                if pulled.kind.is_prometheus() {
+                    super::prometheus::add(config, pulled)
+                        .map_err(|reason| input.error(reason.to_string()))?;
+                } else {
+                    config.pulled.push(pulled);
+                }
                 continue;
             }
         }
@@ -140,7 +145,13 @@ fn inputs(
         plan.tcp.clone_from(&args.statsd_listen);
         pushes = true;
     }
-    if config.pulled.len() > 1 {
+    if config
+        .pulled
+        .iter()
+        .filter(|input| !input.kind.is_prometheus())
+        .count()
+        > 1
+    {
         for pulled in &mut config.pulled {
             if pulled.labels.is_empty() {
                 pulled

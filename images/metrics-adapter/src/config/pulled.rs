@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use exposition::source::INPUT;
 use jmx::attach::Selector;
 use jmx::session::Target;
 use jmx_rules::JmxConfig;
@@ -33,7 +34,7 @@ pub struct PulledConfig {
 pub enum PulledKind {
     /// A JVM over RMI.
     Jmx {
-        /// Where.
+        /// The JVM's address and credentials.
         target: Target,
         /// Rules file, which selects beans and names metrics.
         rules: Arc<JmxConfig>,
@@ -46,19 +47,26 @@ pub enum PulledKind {
     },
     /// A JVM with a Jolokia agent.
     Jolokia {
-        /// Where.
+        /// The agent's URL and credentials.
         remote: Remote,
         /// Rules file, which selects beans and names metrics.
         rules: Arc<JmxConfig>,
     },
     /// A document.
     Json(JsonConfig),
+    /// A page in Prometheus' text format or OpenMetrics.
+    Prometheus {
+        /// The page's URL and credentials.
+        remote: Remote,
+        /// Whether `--pod-metrics` has found the page.
+        is_sidecar: bool,
+    },
 }
 
 /// A document whose numbers are wanted.
 #[derive(Clone, Debug)]
 pub struct JsonConfig {
-    /// Where.
+    /// The document's URL and credentials.
     pub remote: Remote,
     /// Mapping of paths in the document to metrics.
     pub mapping: Arc<Mapping>,
@@ -81,6 +89,35 @@ pub struct ModuleConfig {
 // === impl PulledConfig ===
 
 impl PulledConfig {
+    /// The input for one of our processes in the pod.
+    pub(crate) fn sidecar(name: String, admin: std::net::SocketAddr) -> Self {
+        let remote = Remote {
+            url: format!("http://{admin}/metrics"),
+            credentials: None,
+            headers: Vec::new(),
+            tls: None,
+        };
+        Self {
+            labels: vec![(INPUT.to_owned(), name.clone())],
+            name,
+            kind: PulledKind::Prometheus {
+                remote,
+                is_sidecar: true,
+            },
+            timeout: None,
+            start_delay: Duration::ZERO,
+            fingerprint: Fingerprint::default(),
+        }
+    }
+
+    /// The value of the label `input`, where the series have it.
+    pub(crate) fn input_label(&self) -> &str {
+        self.labels
+            .iter()
+            .find(|(name, _)| name == INPUT)
+            .map_or(&self.name, |(_, value)| value)
+    }
+
     /// Whether an input made of the other would be the same.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
@@ -94,10 +131,17 @@ impl PulledConfig {
 // === impl PulledKind ===
 
 impl PulledKind {
+    pub(crate) fn is_prometheus(&self) -> bool {
+        matches!(self, Self::Prometheus { .. })
+    }
+
     /// What to check when a scrape fails.
     #[must_use]
     pub fn remedy(&self) -> &'static str {
         match self {
+            Self::Prometheus { .. } => {
+                "check that the source runs, and that its URL returns metrics in time and within --body-bytes-max"
+            }
             Self::Json(..) => {
                 "check that the application runs, that the URL returns JSON, and the input's credentials"
             }
@@ -112,7 +156,7 @@ impl PulledKind {
             Self::Jmx { rules, .. } | Self::Attach { rules, .. } | Self::Jolokia { rules, .. } => {
                 Some(rules)
             }
-            Self::Json(_) => None,
+            Self::Json(_) | Self::Prometheus { .. } => None,
         }
     }
 
@@ -134,7 +178,7 @@ impl PulledKind {
                 Selector::Pid(pid) => format!("process {pid}"),
                 Selector::Pattern(part) => format!("process {part}"),
             },
-            Self::Jolokia { remote, .. } => remote.origin(),
+            Self::Jolokia { remote, .. } | Self::Prometheus { remote, .. } => remote.origin(),
             Self::Json(json) => json.remote.origin(),
         }
     }
@@ -150,7 +194,9 @@ impl PulledKind {
                 target.stub = None;
             }
             Self::Attach { .. } => {}
-            Self::Jolokia { remote, .. } => remote.place(host, port),
+            Self::Jolokia { remote, .. } | Self::Prometheus { remote, .. } => {
+                remote.place(host, port)
+            }
             Self::Json(json) => json.remote.place(host, port),
         }
         other

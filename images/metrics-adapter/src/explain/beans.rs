@@ -31,11 +31,13 @@ pub(super) fn explain(input: &PulledConfig, out: &mut impl Write) -> anyhow::Res
             let url = attach::attach(process, end)?.url;
             (Target::from_url(&url)?, rules)
         }
-        PulledKind::Jolokia { .. } | PulledKind::Json(_) => anyhow::bail!(
-            "--explain cannot read input {}: it supports statsd lines, and inputs of type \
+        PulledKind::Jolokia { .. } | PulledKind::Json(_) | PulledKind::Prometheus { .. } => {
+            anyhow::bail!(
+                "--explain cannot read input {}: it supports statsd lines, and inputs of type \
              jmx and attach",
-            input.name
-        ),
+                input.name
+            )
+        }
     };
     let mut rules = Rules::new(config);
     let mut collector = Collector::new(target, config.as_ref().clone());

@@ -15,6 +15,8 @@ use crate::scrape::Failure;
 pub struct Snapshot {
     /// Metrics that were read.
     pub families: Arc<Vec<Family>>,
+    /// The page of a Prometheus input, which has its labels already.
+    pub page: Option<Arc<exposition::source::Source>>,
     /// Labels that tell its series from those of other inputs.
     pub labels: Vec<(String, String)>,
     /// The metrics `jmx_scrape_*`.

@@ -12,6 +12,7 @@ use crate::collector::Collector;
 use crate::config::{PullLimits, PulledConfig, PulledKind, size};
 use crate::jolokia::Jolokia;
 use crate::json::Json;
+use crate::prometheus::Prometheus;
 use crate::scrape::{Failure, Scraped, blocking};
 
 /// Time limit for the calls of a JMX scrape. It is never reached: a call ends with its result or with its connection.
@@ -39,6 +40,7 @@ pub(super) enum Source {
     Jmx(Arc<Mutex<Jvm>>),
     Jolokia(Arc<Jolokia>),
     Json(Arc<Json>),
+    Prometheus(Arc<Prometheus>),
 }
 
 // === impl Source ===
@@ -63,13 +65,16 @@ impl Source {
             PulledKind::Jolokia { remote, rules } => {
                 Self::Jolokia(Arc::new(Jolokia::new(remote, rules, body_bytes_max)?))
             }
+            PulledKind::Prometheus { remote, is_sidecar } => Self::Prometheus(Arc::new(
+                Prometheus::new(remote, &config.labels, *is_sidecar, *limits)?,
+            )),
             PulledKind::Json(json) => Self::Json(Arc::new(Json::new(json, body_bytes_max)?)),
         })
     }
 
     /// Whether the input reads the beans of a JVM.
     pub(super) fn is_jmx(&self) -> bool {
-        !matches!(self, Self::Json(_))
+        !matches!(self, Self::Json(_) | Self::Prometheus(_))
     }
 
     /// Waits for the result as long as the connection lives. `end` only limits attaching to a JVM.
@@ -81,6 +86,7 @@ impl Source {
             }
             Self::Jolokia(jolokia) => jolokia.scrape().await,
             Self::Json(json) => json.scrape().await,
+            Self::Prometheus(input) => input.scrape().await,
         }
     }
 
@@ -136,6 +142,7 @@ fn read(collector: &mut Collector) -> Result<Scraped, Failure> {
         .scrape(Instant::now() + NO_TIME_LIMIT)
         .map_err(|error| Failure(error.to_string()))?;
     Ok(Scraped {
+        page: None,
         families,
         rules: collector.counters(),
     })

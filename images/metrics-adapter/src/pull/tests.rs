@@ -24,6 +24,7 @@ fn snapshot(input: &str, families: Vec<Family>) -> Snapshot {
         vec![("input".to_owned(), input.to_owned())]
     };
     Snapshot {
+        page: None,
         families: Arc::new(families),
         labels,
         jmx: None,

@@ -10,7 +10,8 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use axum::http::{HeaderMap, HeaderValue, header};
-use exposition::{Family, Format, Kind, Page};
+use exposition::source::INPUT;
+use exposition::{Family, Format, Kind, Labels, Page};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use statsd::registry::Cursor;
@@ -19,7 +20,7 @@ use tracing::warn;
 
 use crate::config::Mode;
 use crate::metrics;
-use crate::pull::{Deadlines, Snapshot, merge};
+use crate::pull::{Deadlines, Pulled, Snapshot, merge};
 use crate::state::{AppState, Counters, Live};
 
 const LOG_TARGET: &str = "metrics_adapter::web::page";
@@ -38,6 +39,8 @@ const LOGGED_NAMES_MAX: usize = 64;
 pub(super) struct Encoding {
     pub(super) format: Format,
     pub(super) gzip: bool,
+    /// Whether the client reads quoted UTF-8 names.
+    reads_quotes: bool,
 }
 
 // === impl Encoding ===
@@ -54,6 +57,7 @@ impl Encoding {
         let gzip = takes_gzip(headers.get_all(header::ACCEPT_ENCODING).iter());
         Self {
             format: Format::negotiate(&accept),
+            reads_quotes: accept.contains("escaping=allow-utf-8"),
             gzip,
         }
     }
@@ -93,7 +97,10 @@ pub(super) async fn render(
     names: Vec<String>,
 ) -> Vec<u8> {
     let start = Instant::now();
-    let snapshots = pulled(live, deadlines).await;
+    if let Some(sidecars) = &live.sidecars {
+        sidecars.refresh(&live.pulled, app.limits).await;
+    }
+    let (inputs, snapshots) = pulled(live, deadlines).await;
     // The limit on connections also limits how many requests wait here.
     let _permit = app.renders.acquire().await;
     // statsd_exporter never serves OpenMetrics, so its users' queries have `le="1"`.
@@ -102,6 +109,15 @@ pub(super) async fn render(
         .requested(names);
     // The first family with a name has it. So no application can hide the metrics of the process, and no pulled input
     // those of an application.
+    for source in snapshots.iter().flat_map(|snapshot| &snapshot.page) {
+        page.add_source(source, encoding.reads_quotes);
+    }
+    if inputs
+        .iter()
+        .any(|input| input.config().kind.is_prometheus())
+    {
+        page.family(&up(&inputs, &snapshots));
+    }
     families(&mut page, &metrics::of_exporter(app)).await;
     let before = page.left_out();
     if let Some(ingest) = &app.ingest {
@@ -122,6 +138,7 @@ pub(super) async fn render(
         .pushed_left_out
         .fetch_add(pushed - before, Ordering::Relaxed);
     pulled_families(app, &mut page, &snapshots).await;
+    source_families(app, &mut page).await;
     let body = finish(page, encoding).await;
     Counters::count(&app.counters.scrapes);
     let micros = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
@@ -132,9 +149,10 @@ pub(super) async fn render(
 }
 
 /// Scrapes all pulled inputs at the same time. Returns the results in the order of the inputs.
-async fn pulled(live: &Live, deadlines: Deadlines) -> Vec<Snapshot> {
+async fn pulled(live: &Live, deadlines: Deadlines) -> (Vec<Arc<Pulled>>, Vec<Snapshot>) {
+    let inputs = live.inputs();
     let mut scrapes = JoinSet::new();
-    for (index, pulled) in live.pulled.iter().enumerate() {
+    for (index, pulled) in inputs.iter().enumerate() {
         let pulled = Arc::clone(pulled);
         scrapes.spawn(async move { (index, pulled.scrape(deadlines).await) });
     }
@@ -146,8 +164,41 @@ async fn pulled(live: &Live, deadlines: Deadlines) -> Vec<Snapshot> {
     snapshots.sort_unstable_by_key(|(index, _)| *index);
     snapshots
         .into_iter()
-        .filter_map(|(_, snapshot)| snapshot)
+        .filter_map(|(index, snapshot)| Some((Arc::clone(&inputs[index]), snapshot?)))
         .collect()
+}
+
+/// Says which inputs are on this page. A sidecar that requires a token is neither up nor down.
+fn up(inputs: &[Arc<Pulled>], snapshots: &[Snapshot]) -> Family {
+    let mut samples = Vec::new();
+    for (input, snapshot) in inputs.iter().zip(snapshots) {
+        let is_up = snapshot.error.is_none();
+        let is_private = is_up && snapshot.page.is_none() && input.config().kind.is_prometheus();
+        if !is_private {
+            samples.push((
+                Labels::new([(INPUT, input.name())]),
+                f64::from(u8::from(is_up)),
+            ));
+        }
+    }
+    Family {
+        name: crate::prometheus::UP.to_owned(),
+        help: "1 if this input's last scrape succeeded, else 0".to_owned(),
+        kind: Kind::Gauge,
+        samples,
+    }
+}
+
+/// Writes the families that only Prometheus inputs have.
+async fn source_families(app: &AppState, page: &mut Page) {
+    while page.write_source_family() {
+        tokio::task::coop::consume_budget().await;
+    }
+    let (omitted, names) = page.omitted_from_sources();
+    app.counters
+        .pulled_left_out
+        .fetch_add(omitted, Ordering::Relaxed);
+    log_omitted(app, names);
 }
 
 /// Merges and writes pulled metrics. Conflicts between inputs are counted. So are series that are left out, mostly
@@ -167,7 +218,11 @@ pub(super) async fn pulled_families(app: &AppState, page: &mut Page, snapshots: 
     counters
         .pulled_left_out
         .fetch_add(page.left_out() - before, Ordering::Relaxed);
-    for name in refused {
+    log_omitted(app, &refused);
+}
+
+fn log_omitted(app: &AppState, names: &[String]) {
+    for name in names {
         let mut logged_names = app.logged_names.lock();
         if logged_names.len() < LOGGED_NAMES_MAX && logged_names.insert(name.clone()) {
             warn!(

@@ -21,6 +21,9 @@ use crate::watched_rules::FailedVersion;
 const TIMEOUT_HEADER: &str = "x-prometheus-scrape-timeout-seconds";
 
 pub(super) async fn respond(app: &AppState, request: &Parts) -> Response {
+    if crate::prometheus::is_own_request(&request.headers) {
+        return StatusCode::LOOP_DETECTED.into_response();
+    }
     let mut live = app.live();
     let credentials = text(&request.headers, header::AUTHORIZATION.as_str());
     let mut verdict = live.auth.verify(credentials).await;

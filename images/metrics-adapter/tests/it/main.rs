@@ -22,6 +22,7 @@ mod offered;
 mod openmetrics;
 mod pause;
 mod probe;
+mod prometheus;
 mod pulled;
 mod readme;
 mod released;

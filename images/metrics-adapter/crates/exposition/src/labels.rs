@@ -77,6 +77,12 @@ pub fn push_pair(text: &mut String, name: &str, value: &str) {
     text.push('"');
 }
 
+pub(crate) fn escape(text: &str) -> String {
+    text.replace('\\', r"\\")
+        .replace('\n', r"\n")
+        .replace('"', "\\\"")
+}
+
 /// Whether a text is a valid label name.
 #[must_use]
 pub fn is_label_name(name: &str) -> bool {

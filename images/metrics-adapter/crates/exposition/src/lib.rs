@@ -14,6 +14,7 @@ mod names;
 mod native;
 mod number;
 mod protobuf;
+pub mod source;
 mod summary_parts;
 mod text;
 
@@ -128,6 +129,7 @@ pub struct Page {
     taken: Names,
     protobuf: protobuf::Writer,
     left_out: u64,
+    pending: source::merge::Pending,
     /// Metric names that the client requested; empty for all.
     requested: Vec<String>,
 }
@@ -136,6 +138,8 @@ pub struct Page {
 #[derive(Debug, Default)]
 struct Open {
     state: State,
+    /// The kind with which the family was begun, if sources have a family of its name.
+    shared: Option<Kind>,
     name: String,
     help: String,
     kind: Kind,
@@ -193,6 +197,7 @@ impl Page {
         }
         self.open.state = State::Begun;
         self.open.kind = header.kind;
+        self.open.shared = self.pending.has(header.name).then_some(header.kind);
         self.open.name.clear();
         self.open.name.push_str(header.name);
         self.open.help.clear();
@@ -211,7 +216,10 @@ impl Page {
     #[inline]
     pub fn sample_since(&mut self, labels: &str, value: &Value<'_>, created: Option<Duration>) {
         if self.open.state != State::Written {
-            self.open();
+            self.open_as(false);
+        }
+        if self.open.shared.is_some() && self.open.state == State::Written {
+            self.pending.note_own_series(labels);
         }
         let Open {
             state, name, kind, ..
@@ -241,6 +249,11 @@ impl Page {
 
     /// Closes the open family. A family without series is not written at all.
     pub fn end(&mut self) {
+        if let Some(kind) = self.open.shared.take()
+            && self.open.state == State::Written
+        {
+            self.share_open_family(kind);
+        }
         if self.open.state == State::Written && self.format == Format::Protobuf {
             self.protobuf.end(&mut self.out);
         }
@@ -278,26 +291,32 @@ impl Page {
         self.out
     }
 
+    fn is_requested(&self) -> bool {
+        let name = &self.open.name;
+        let stem = name.strip_suffix("_total").unwrap_or(name);
+        self.requested.is_empty() || self.requested.iter().any(|name| name.starts_with(stem))
+    }
+
     /// Writes the header at the first series, unless the family is left out.
     #[cold]
-    fn open(&mut self) {
+    fn open_as(&mut self, allows_quotes: bool) {
+        let is_requested = self.is_requested();
         let Open {
             state,
             name,
             help,
             kind,
+            ..
         } = &mut self.open;
         if *state != State::Begun {
             return;
         }
-        let stem = name.strip_suffix("_total").unwrap_or(name);
-        let names = &self.requested;
-        if !names.is_empty() && !names.iter().any(|name| name.starts_with(stem)) {
+        if !is_requested {
             *state = State::NotRequested;
             return;
         }
         *state = State::Refused;
-        if !labels::is_metric_name(name) {
+        if !allows_quotes && !labels::is_metric_name(name) {
             return;
         }
         let open_metrics = self.format == Format::OpenMetrics;

@@ -1,6 +1,8 @@
 //! Writes the delimited protobuf format. Field numbers are those of the published `metrics.proto`; repeated numbers are
 //! packed, which every decoder takes.
 
+mod source;
+
 use std::time::Duration;
 
 use super::native::Spans;

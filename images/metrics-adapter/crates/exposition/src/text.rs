@@ -1,5 +1,6 @@
 //! Writes the two text formats. They are almost the same. Values that OpenMetrics forbids are left out there.
 
+use super::labels::{escape, is_metric_name};
 use super::{Kind, Value, number};
 
 /// Appends to a page.
@@ -17,11 +18,6 @@ pub(super) struct Writer<'a> {
 impl Writer<'_> {
     /// Writes the header lines of a family.
     pub(super) fn header(&mut self, name: &str, help: &str, kind: Kind) {
-        if !help.is_empty() {
-            self.texts(&["# HELP ", name, " "]);
-            self.help(help);
-            self.out.push(b'\n');
-        }
         let kind = match kind {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",
@@ -30,6 +26,20 @@ impl Writer<'_> {
             Kind::Untyped if self.open_metrics => "unknown",
             Kind::Untyped => "untyped",
         };
+        self.header_with_type(name, help, kind);
+    }
+
+    pub(super) fn header_with_type(&mut self, name: &str, help: &str, kind: &str) {
+        let name = if is_metric_name(name) {
+            name
+        } else {
+            &format!("\"{}\"", escape(name))
+        };
+        if !help.is_empty() {
+            self.texts(&["# HELP ", name, " "]);
+            self.help(help);
+            self.out.push(b'\n');
+        }
         self.texts(&["# TYPE ", name, " ", kind, "\n"]);
     }
 

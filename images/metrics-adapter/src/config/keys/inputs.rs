@@ -45,6 +45,7 @@ pub(crate) enum PulledSource {
     Attach,
     Jolokia,
     Json,
+    Prometheus,
 }
 
 // === pushed inputs ===
@@ -126,7 +127,7 @@ pub(crate) struct TargetKeys {
     pub(crate) target: Option<Deferred<String>>,
 }
 
-/// For `jmx`, `jolokia` and `json`.
+/// For `jmx` and the inputs over HTTP.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct LoginKeys {
@@ -162,10 +163,10 @@ pub(crate) struct AttachKeys {
     pub(crate) command: Option<CommandPattern>,
 }
 
-/// For an input of the type `jolokia` or `json`.
+/// For an input over HTTP.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct UrlKeys {
-    /// HTTP or HTTPS URL of the Jolokia agent or JSON document.
+    /// HTTP or HTTPS URL of the Jolokia agent, JSON document or metrics endpoint.
     pub(crate) url: Option<String>,
 }
 
@@ -180,7 +181,7 @@ pub(crate) struct PathKeys {
     pub(crate) path: String,
 }
 
-/// For `jolokia` and `json`.
+/// For inputs and modules over HTTP.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct HttpKeys {
     /// HTTP headers to send, such as `{X-Tenant: a}`.
@@ -212,8 +213,9 @@ words!(
         ("attach", Source::Pulled(PulledSource::Attach)),
         ("jolokia", Source::Pulled(PulledSource::Jolokia)),
         ("json", Source::Pulled(PulledSource::Json)),
+        ("prometheus", Source::Pulled(PulledSource::Prometheus)),
     ],
-    "statsd, graphite, jmx, attach, jolokia or json"
+    "prometheus, statsd, graphite, jmx, attach, jolokia or json"
 );
 words!(
     pub(crate) ModuleType(PulledSource),
@@ -263,6 +265,7 @@ fn any_input(generator: &mut SchemaGenerator) -> Schema {
         pulled(generator, "attach").and::<RulesKeys>().and::<AttachKeys>().schema(),
         http(pulled(generator, "jolokia")).and::<UrlKeys>().and::<RulesKeys>().schema(),
         http(pulled(generator, "json")).and::<UrlKeys>().and::<JsonKeys>().schema(),
+        http(pulled(generator, "prometheus")).and::<UrlKeys>().schema(),
     ]})
 }
 
