@@ -12,6 +12,7 @@ use anyhow::{anyhow, bail};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
+use subtle::ConstantTimeEq;
 
 use crate::read_text;
 pub(crate) use command_line::hide_in_refused;
@@ -65,16 +66,10 @@ impl Secret {
     /// attacks. An empty secret matches nothing.
     #[must_use]
     pub fn matches(&self, given: &str) -> bool {
-        let ours = self.0.as_bytes();
-        let given = given.as_bytes();
-        if ours.is_empty() {
-            return false;
-        }
-        let mut difference = u8::from(ours.len() != given.len());
-        for (index, byte) in given.iter().enumerate() {
-            difference |= byte ^ ours[index % ours.len()];
-        }
-        std::hint::black_box(difference) == 0
+        // With equal lengths, the time does not reveal that of the secret.
+        let repeated: Vec<u8> = self.0.bytes().cycle().take(given.len()).collect();
+        !self.0.is_empty()
+            && bool::from(repeated.ct_eq(given.as_bytes()) & self.0.len().ct_eq(&given.len()))
     }
 }
 

@@ -151,6 +151,5 @@ fn credentials(header: &str) -> Option<(String, String)> {
 
 /// Whether both are the same, in time that depends on their lengths alone.
 fn same(left: &[u8], right: &[u8]) -> bool {
-    let difference = left.iter().zip(right).fold(0, |sum, (a, b)| sum | (a ^ b));
-    std::hint::black_box(difference) == 0 && left.len() == right.len()
+    subtle::ConstantTimeEq::ct_eq(left, right).into()
 }

@@ -220,7 +220,7 @@ impl Tailer {
         let last_unsaved_bytes = self.snapshot.lock().lag.unsaved_bytes;
         if last_unsaved_bytes == 0 {
             let mut tail = self.lock();
-            tail.look(self.now());
+            tail.poll(self.now());
             self.take_snapshot(&mut tail);
         }
 

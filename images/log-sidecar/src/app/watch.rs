@@ -15,9 +15,9 @@ use tracing::{info, warn};
 use super::tailer::Tailer;
 use crate::disk::local::Local;
 
-/// Time between two looks at files that change.
+/// Time between two polls at files that change.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Time between two looks at files after a request to stop.
+/// Time between two polls at files after a request to stop.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Longest time between two searches for files. Some file systems report no new files.
 const SCAN_INTERVAL: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ impl Tailer {
         let mut watches = BTreeSet::new();
         let mut last_search: Option<Instant> = None;
         let mut has_event = true;
-        let mut next_look = MonotonicMs::ZERO;
+        let mut next_poll = MonotonicMs::ZERO;
         let mut postponed_until = None;
         let mut has_reported_shortage = false;
         while !self.is_exiting() {
@@ -50,7 +50,7 @@ impl Tailer {
             };
             let is_search_due = postponed_until.is_none()
                 && last_search.is_none_or(|searched_at| searched_at.elapsed() >= scan_interval);
-            if !has_event && !is_search_due && self.now().monotonic < next_look {
+            if !has_event && !is_search_due && self.now().monotonic < next_poll {
                 has_event = self.wait_for_events(events.as_ref(), Duration::ZERO, POLL_INTERVAL);
                 continue;
             }
@@ -63,10 +63,10 @@ impl Tailer {
             } else {
                 tail.undrain();
             }
-            next_look = MonotonicMs::ZERO;
+            next_poll = MonotonicMs::ZERO;
             let mut wants_search = has_event || is_search_due || tail.wants_scan(self.now());
             if !wants_search {
-                next_look = tail.look(self.now());
+                next_poll = tail.poll(self.now());
                 // Some changes can only be explained by a search, and the lines may be gone a second later.
                 wants_search = tail.wants_scan(self.now());
             }
@@ -97,7 +97,7 @@ impl Tailer {
                 );
             }
             postponed_until = self.postponed_search(&mut tail);
-            next_look = postponed_until.unwrap_or(next_look);
+            next_poll = postponed_until.unwrap_or(next_poll);
             self.snapshot.lock().is_search_postponed = postponed_until.is_some();
             if self.may_upload() && tail.is_due(self.now()) {
                 self.changed.notify_all();

@@ -121,7 +121,7 @@ impl StoreCommand<'_> {
         mut listed: ListedGeneration,
         request: Option<&Request<'_>>,
     ) -> Result<Opened, Failure> {
-        let dir = key.2.clone();
+        let dir = key.dir.clone();
         listed.sort();
         let objects = &listed.kept.objects;
         let ends: Vec<_> = objects
@@ -153,7 +153,7 @@ impl StoreCommand<'_> {
         let earliest = earliest_upload(request);
         let add = |generation: &mut ListedGeneration, listed: Listed| {
             if let Some((key, Some(start))) = archive::parse(&listed.key)
-                && key.2 == saved.dir
+                && key.dir == saved.dir
                 && !saved.damaged.contains(&listed.key)
             {
                 generation.kept.objects.push(Object { start, listed });
@@ -180,11 +180,11 @@ impl Listing {
         let Some((key, start)) = archive::parse(&listed.key) else {
             return;
         };
-        self.all_streams.insert(key.0.clone());
-        if !streams.is_empty() && !streams.contains(&key.0) {
+        self.all_streams.insert(key.stream.clone());
+        if !streams.is_empty() && !streams.contains(&key.stream) {
             return;
         }
-        self.stream_dirs.insert(stream_dir(&key.2).to_owned());
+        self.stream_dirs.insert(stream_dir(&key.dir).to_owned());
         self.new_keys += 1;
 
         let generation = self.generations.entry(key).or_default();

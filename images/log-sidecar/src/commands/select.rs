@@ -65,7 +65,7 @@ impl StoreCommand<'_> {
 
         listed
             .generations
-            .retain(|(_, _, prefix), _| candidates.contains_key(stream_dir(prefix)));
+            .retain(|key, _| candidates.contains_key(stream_dir(&key.dir)));
         let (saved, unreadable_prefixes) = self.open(listed, request).await?;
         let owners = saved
             .iter()

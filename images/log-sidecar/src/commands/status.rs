@@ -55,13 +55,13 @@ pub(super) async fn status(args: &CommonArgs, config: &Config) -> Result<bool> {
     let mut tail = Tail::new(disk, config.policy, discarding_journal, recorded, now());
     tail.scan(now());
     // Only the second look notices new lines in a file whose log was sealed.
-    tail.look(now());
+    tail.poll(now());
     for _ in 0..POLLS_MAX {
         if !tail.is_unclear() {
             break;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        tail.look(now());
+        tail.poll(now());
     }
 
     let now = now();

@@ -13,11 +13,11 @@ use crate::storage::bucket::Bucket;
 use crate::worker::attempt::{INLINE_BYTES_MAX, inline};
 
 impl Submitter {
-    /// The content of an input as the queue gets it. `moment` is a name that no other call has.
+    /// The content of an input as the queue gets it. `unique_name` is a name that no other call has.
     pub(super) async fn content(
         &self,
         input: &Input,
-        moment: &str,
+        unique_name: &str,
         is_known: bool,
     ) -> Result<Content> {
         if self.queue.policy.shares_files_with_worker() {
@@ -29,7 +29,7 @@ impl Submitter {
         }
         // Two directories of one call may have files with the same name.
         let key = format!(
-            "{SUBMITTED}{moment}/{:016x}/{}",
+            "{SUBMITTED}{unique_name}/{:016x}/{}",
             hash(&input.id),
             input.name
         );

@@ -283,11 +283,11 @@ impl Submitter {
             known: 0,
         };
         let mut progress = management::Progress::new("files submitted", files.len());
-        let moment = moment();
+        let unique_name = unique_run_name();
         let mut sent = 0;
         loop {
             let part = self
-                .send_part(&receipt.run, &files[sent..], &moment, options)
+                .send_part(&receipt.run, &files[sent..], &unique_name, options)
                 .await;
             let (count, accepted) = match part {
                 Err(error) if sent > 0 => {
@@ -318,12 +318,12 @@ impl Submitter {
         &self,
         run: &RunName,
         files: &[&Input],
-        moment: &str,
+        unique_name: &str,
         options: SendOptions,
     ) -> Result<(usize, Receipt)> {
         let part = &files[..part_length(files)];
         let contents =
-            stream::iter(part).map(|input| self.content(input, moment, options.are_known));
+            stream::iter(part).map(|input| self.content(input, unique_name, options.are_known));
         let contents: Vec<Content> = contents.buffered(TRANSFERS_MAX).try_collect().await?;
 
         // The ids of `make` cover the content already.
@@ -442,12 +442,12 @@ fn choose_run(named: Option<RunName>, known: &[KnownRun], options: SendOptions) 
         ),
         (Some(name), _) => Ok(name),
         (None, Some(other)) => Ok(other.name.clone()),
-        (None, None) => Ok(moment().into()),
+        (None, None) => Ok(unique_run_name().into()),
     }
 }
 
 /// A name that no other call has.
-pub(super) fn moment() -> String {
+pub(super) fn unique_run_name() -> String {
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     format!("{:x}", now.as_micros())
 }

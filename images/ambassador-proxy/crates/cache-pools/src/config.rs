@@ -254,12 +254,7 @@ fn write_host(f: &mut fmt::Formatter<'_>, host: &str, port: u16) -> fmt::Result 
 impl Password {
     /// Compares all bytes, so that the duration does not reveal how many of them were right.
     pub fn matches(&self, given: &[u8]) -> bool {
-        let differences = self
-            .0
-            .bytes()
-            .zip(given)
-            .fold(0, |sum, (a, b)| sum | (a ^ b));
-        self.0.len() == given.len() && differences == 0
+        subtle::ConstantTimeEq::ct_eq(self.0.as_bytes(), given).into()
     }
 
     /// Returns the password itself. This is the only way to get it, so a search for `expose` finds all uses.

@@ -50,8 +50,16 @@ pub struct Saved {
     pub seal_keys: Vec<String>,
 }
 
-/// The stream, the name and the directory of a generation.
-pub type GenerationKey = (String, GenerationId, String);
+/// Identifies a generation in the store. Keys sort in the order of their fields.
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct GenerationKey {
+    /// The name of the stream.
+    pub stream: String,
+    /// The name of the generation.
+    pub id: GenerationId,
+    /// The directory with its objects.
+    pub dir: String,
+}
 
 // === impl Saved ===
 
@@ -83,7 +91,11 @@ pub fn parse(key: &str) -> Option<(GenerationKey, Option<u64>)> {
     let stream = parts
         .next()
         .filter(|stream| !["", ".", ".."].contains(stream))?;
-    let generation_key = (stream.to_owned(), id, dir.to_owned());
+    let generation_key = GenerationKey {
+        stream: stream.to_owned(),
+        id,
+        dir: dir.to_owned(),
+    };
     if seal::NAMES.contains(&file) {
         return Some((generation_key, None));
     }
@@ -122,7 +134,11 @@ pub async fn list(
 /// The store does not respond.
 pub async fn open(
     store: &impl Reader,
-    (stream, generation, dir): GenerationKey,
+    GenerationKey {
+        stream,
+        id: generation,
+        dir,
+    }: GenerationKey,
     Objects {
         mut objects,
         seal_keys,

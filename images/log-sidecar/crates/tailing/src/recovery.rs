@@ -185,7 +185,7 @@ impl Recovered {
             .iter()
             .filter(|it| known.would_save(it) && known.needs_search(it))
         {
-            recovered.doubt(found, 0);
+            recovered.mark_unverified(found, 0);
         }
         recovered
     }
@@ -198,7 +198,7 @@ impl Recovered {
         }
     }
 
-    fn doubt(&mut self, found: &Found, offset: u64) {
+    fn mark_unverified(&mut self, found: &Found, offset: u64) {
         let path = found.path.clone();
         self.unverified
             .insert(found.stat.inode, Unverified { path, offset });
@@ -282,10 +282,13 @@ impl<R: Reader> Recovery<'_, R> {
             return Ok(false);
         };
         // A new log in this file would otherwise try each round that is taken, with a request for each.
-        if let Some(&(_, last, _)) = catalog.of_file(file_id(found)).next_back()
+        if let Some(GenerationKey { id: last, .. }) = catalog.of_file(file_id(found)).next_back()
             && last.round > TRIED_ROUNDS_MAX
         {
-            let first = (Arc::clone(&found.stream), GenerationId { round: 0, ..last });
+            let first = (
+                Arc::clone(&found.stream),
+                GenerationId { round: 0, ..*last },
+            );
             self.recovered
                 .state
                 .last_rounds
@@ -312,7 +315,7 @@ impl<R: Reader> Recovery<'_, R> {
             let has_objects = generation.is_some() || relation == Relation::Own;
             if search.is_incomplete && (has_objects || self.known.would_save(found)) {
                 self.recovered
-                    .doubt(found, generation.as_ref().map_or(0, |it| it.saved));
+                    .mark_unverified(found, generation.as_ref().map_or(0, |it| it.saved));
             }
             if let Some(generation) = generation {
                 self.recovered

@@ -246,7 +246,7 @@ impl<S: Store> Saver<'_, S> {
         self.upload(part, upload)
     }
 
-    /// Reads lines, unless the file has changed since the last look.
+    /// Reads lines, unless the file has changed since the last poll.
     fn read<F: File>(
         &mut self,
         part: &Part<F>,
@@ -520,7 +520,7 @@ impl<S: Store> Saver<'_, S> {
     }
 }
 
-/// Whether a file still has the content of the last look.
+/// Whether a file still has the content of the last poll.
 fn is_as_seen<F: File>(part: &Part<F>) -> bool {
     let has_recent = part.recent.is_empty() || {
         let mut file_bytes = vec![0; part.recent.len()];

@@ -155,7 +155,7 @@ fn live(world: &Arc<World>, busy_turns: Option<u32>, life: Life) {
 fn random_action(world: &World, uploads: usize) -> Action {
     match world.below(6) {
         0 | 1 => Action::Search,
-        2 => Action::Look,
+        2 => Action::Poll,
         3 if uploads < 2 => Action::BeginUpload,
         _ if uploads == 0 => Action::BeginUpload,
         _ => Action::FinishUpload,

@@ -10,7 +10,7 @@
 //! 5. Every known file ends in a seal or a counted loss (`incidents`). Unsaved lines are in an open file
 //!    (`descriptors`) and in memory (`buffer`).
 //!
-//! [`Tail::look`] checks known files for changes, and [`Tail::scan`] searches for new ones. [`Tail::next`] returns the
+//! [`Tail::poll`] checks known files for changes, and [`Tail::scan`] searches for new ones. [`Tail::next`] returns the
 //! part of a log to upload next (`schedule`), and [`Tail::finished`] records the outcome. A file is deleted or closed
 //! only when its writers have left it (`rotation`, `remove`).
 //!
@@ -92,8 +92,8 @@ const LOG_TARGET: &str = "log_sidecar::tail";
 
 /// A file that has not changed for this long is looked at less often.
 const QUIET_AFTER: Duration = Duration::from_secs(30);
-/// Time between two looks at a file that does not change. A line is in the buffer before it is 5 seconds old.
-const QUIET_LOOK_INTERVAL: Duration = Duration::from_secs(3);
+/// Time between two polls at a file that does not change. A line is in the buffer before it is 5 seconds old.
+const QUIET_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// During a drain, a file that has not changed for this long counts as complete.
 const STILL_AFTER: Duration = Duration::from_secs(1);
 /// Delay before an upload is retried after its file changed during the read or could not be read.
@@ -362,13 +362,13 @@ impl<D: Disk> Tail<D> {
 
     /// Checks files for changes: recently changed files on each call, quiet files less often. Returns when the
     /// next check is due.
-    pub fn look(&mut self, now: Now) -> MonotonicMs {
-        self.look_at_due(now);
+    pub fn poll(&mut self, now: Now) -> MonotonicMs {
+        self.poll_due(now);
         self.plan_uploads(now);
 
         self.update_lists(now);
-        let next_log = self.logs.earliest(List::Look);
-        let next_file = self.unidentified_files.earliest(List::Look);
+        let next_log = self.logs.earliest(List::Poll);
+        let next_file = self.unidentified_files.earliest(List::Poll);
         next_log
             .into_iter()
             .chain(next_file)
@@ -376,20 +376,20 @@ impl<D: Disk> Tail<D> {
             .unwrap_or(MonotonicMs::NEVER)
     }
 
-    fn look_at_due(&mut self, now: Now) {
+    fn poll_due(&mut self, now: Now) {
         self.open_waiting(now);
-        for slot in self.logs.due(List::Look, now.monotonic) {
-            self.look_at(slot, now);
+        for slot in self.logs.due(List::Poll, now.monotonic) {
+            self.poll_file(slot, now);
             self.settle(slot, now);
         }
         self.check_unidentified(now);
-        self.look_at_unseen(now);
+        self.poll_unseen(now);
         self.abandon_pinned(now);
         self.neighbours.forget();
         self.update_lists(now);
     }
 
-    /// Ends a look or a scan by deciding which uploads must not wait for their usual time.
+    /// Ends a poll or a scan by deciding which uploads must not wait for their usual time.
     fn plan_uploads(&mut self, now: Now) {
         for path in self.disk.take_still_open() {
             self.incidents
@@ -401,10 +401,10 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Checks the files that were just found or are still being compared.
-    fn look_at_unseen(&mut self, now: Now) {
+    fn poll_unseen(&mut self, now: Now) {
         self.update_lists(now);
         for slot in self.logs.all(List::Unseen) {
-            self.look_at(slot, now);
+            self.poll_file(slot, now);
             self.settle(slot, now);
         }
     }
@@ -452,7 +452,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Checks the file of a log for changes and updates the log's state.
-    fn look_at(&mut self, slot: Slot, now: Now) {
+    fn poll_file(&mut self, slot: Slot, now: Now) {
         let log = self.logs.get(&slot);
         // New lines would keep the file open after its upload.
         let is_read = |log: &Log<_>| log.is_uploading() && log.closing_rank().is_some();
@@ -460,7 +460,7 @@ impl<D: Disk> Tail<D> {
             return;
         }
         if log.is_some_and(|log| self.is_closed_and_unchanged(log)) {
-            return self.note_look(slot, now);
+            return self.note_poll(slot, now);
         }
         let may_be_copy = log.is_some_and(Log::may_reopen_as_copy);
         let Some(file) = self.reopen(slot, now) else {
@@ -493,7 +493,7 @@ impl<D: Disk> Tail<D> {
         };
 
         let stat = stat.unwrap_or_default();
-        let looked_at = std::mem::replace(&mut followed.looked_at, now.monotonic);
+        let polled_at = std::mem::replace(&mut followed.polled_at, now.monotonic);
         followed.stat.unclear = stat.unclear;
         match observation {
             Observation::Unclear | Observation::Unchanged => {}
@@ -505,7 +505,7 @@ impl<D: Disk> Tail<D> {
                 followed.stat = stat;
             }
             Observation::Shorter { since } => followed.trust = Trust::Shorter { since },
-            Observation::Known(seen) => self.take_look(slot, stat, *seen, looked_at, now),
+            Observation::Known(seen) => self.take_poll(slot, stat, *seen, polled_at, now),
             Observation::Replaced => self.replace(slot, file, stat, now),
         }
         let has_grown_deleted = stat.links == 0 && stat.size > previously_seen;
@@ -523,20 +523,20 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Records a check that found the file as it was, so that the next one can wait.
-    fn note_look(&mut self, slot: Slot, now: Now) {
+    fn note_poll(&mut self, slot: Slot, now: Now) {
         let log = self.logs.get_mut(&slot);
         if let Some(followed) = log.and_then(|log| log.state.followed_mut()) {
-            followed.looked_at = now.monotonic;
+            followed.polled_at = now.monotonic;
         }
     }
 
     /// Records a check that found the known content in the file, and perhaps new lines after it.
-    fn take_look(
+    fn take_poll(
         &mut self,
         slot: Slot,
         mut stat: Stat,
         seen: Seen,
-        looked_at: MonotonicMs,
+        polled_at: MonotonicMs,
         now: Now,
     ) {
         let Some(log) = self.logs.get_mut(&slot) else {
@@ -547,7 +547,7 @@ impl<D: Disk> Tail<D> {
         };
 
         let previous_size = followed.stat.size;
-        let is_first_look = followed.trust == Trust::Unseen;
+        let is_first_poll = followed.trust == Trust::Unseen;
         let is_complete =
             log.generation.phase != Phase::Open || previous_size < log.generation.saved;
         followed.trust = Trust::Known;
@@ -559,7 +559,7 @@ impl<D: Disk> Tail<D> {
             // Bytes that were written while the file was read are compared next time.
             followed.has_vague_time |= modified_at != stat.modified_at;
             stat.modified_at = modified_at;
-        } else if is_first_look && let Some(file) = followed.file() {
+        } else if is_first_poll && let Some(file) = followed.file() {
             log.generation.resume_content(file.as_ref());
         }
         log.opening = seen.opening;
@@ -581,15 +581,15 @@ impl<D: Disk> Tail<D> {
             }
             // The file may have grown just after the previous check, so the age of the new lines counts from
             // then.
-            // Lines that a first look finds are due at once at most, and are not overdue yet.
-            let earliest = if is_first_look {
+            // Lines that a first poll finds are due at once at most, and are not overdue yet.
+            let earliest = if is_first_poll {
                 now.monotonic - self.policy.age
             } else {
                 MonotonicMs::ZERO
             };
-            log.due_since.get_or_insert(looked_at.max(earliest));
+            log.due_since.get_or_insert(polled_at.max(earliest));
             // A file that was empty may have been filled, copied and emptied since.
-            log.upload.awaits_search |= previous_size == 0 && !is_first_look;
+            log.upload.awaits_search |= previous_size == 0 && !is_first_poll;
         }
         log.generation.seen = log.generation.seen.max(stat.size);
         if let Some(added) = seen.added {
@@ -753,7 +753,7 @@ impl<D: Disk> Tail<D> {
             Outcome::PeriodEnded(period) => self.succeed_in(slot, period, 0, now),
             Outcome::Changed => log.upload.retry_at = now.monotonic + RETRY_DELAY,
             Outcome::Rewritten => {
-                log.doubt();
+                log.mark_unverified();
                 log.upload.retry_at = now.monotonic + RETRY_DELAY;
             }
             // The object may still arrive, and the journal knows about it.
@@ -839,7 +839,7 @@ impl<D: Disk> Tail<D> {
         if is_uncertain {
             // The bytes in memory may belong to other content than the saved one.
             log.recent = None;
-            log.doubt();
+            log.mark_unverified();
         } else if log.generation.saved > previous_end
             && let Some(recent) = &mut log.recent
         {
@@ -1041,11 +1041,11 @@ impl Generation {
 }
 
 /// Returns when to check a file that last changed at `since`.
-fn next_look(since: MonotonicMs, looked_at: MonotonicMs, now: Now) -> MonotonicMs {
+fn next_poll(since: MonotonicMs, polled_at: MonotonicMs, now: Now) -> MonotonicMs {
     if now.monotonic < since + QUIET_AFTER {
         MonotonicMs::ZERO
     } else {
-        looked_at + QUIET_LOOK_INTERVAL
+        polled_at + QUIET_POLL_INTERVAL
     }
 }
 

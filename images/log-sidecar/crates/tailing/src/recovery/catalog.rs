@@ -150,7 +150,11 @@ impl Catalog {
             .filter_map(|name| name.parse::<GenerationId>().ok())
         {
             let is_own = dir.owner == Owner::ThisPod;
-            let key = (self.stream.clone(), id, format!("{}/{id}", dir.path));
+            let key = GenerationKey {
+                stream: self.stream.clone(),
+                id,
+                dir: format!("{}/{id}", dir.path),
+            };
             if is_own || !self.generations.contains_key(&key) {
                 self.generations.insert(key, dir.clone());
             }
@@ -162,16 +166,14 @@ impl Catalog {
         &self,
         (file, born_at): FileId,
     ) -> impl DoubleEndedIterator<Item = &GenerationKey> {
-        let bound = |round| {
-            (
-                self.stream.clone(),
-                GenerationId {
-                    file,
-                    born_at,
-                    round,
-                },
-                String::new(),
-            )
+        let bound = |round| GenerationKey {
+            stream: self.stream.clone(),
+            id: GenerationId {
+                file,
+                born_at,
+                round,
+            },
+            dir: String::new(),
         };
         self.generations
             .range(bound(0)..bound(u32::MAX))
@@ -184,7 +186,9 @@ impl Catalog {
         self.generations
             .range(key.clone()..)
             .nth(1)
-            .is_some_and(|((_, id, _), _)| (id.file, id.born_at) == (key.1.file, key.1.born_at))
+            .is_some_and(|(GenerationKey { id, .. }, _)| {
+                (id.file, id.born_at) == (key.id.file, key.id.born_at)
+            })
     }
 
     /// The time that the directory of a generation names.
@@ -197,7 +201,7 @@ impl Catalog {
     /// Whether only content can show that a generation is from this volume. Without a time of birth, a file of another
     /// pod may have the same inode number.
     pub(super) fn may_be_foreign(&self, key: &GenerationKey) -> bool {
-        key.1.born_at == WallNs::ZERO
+        key.id.born_at == WallNs::ZERO
             && self
                 .generations
                 .get(key)
@@ -208,7 +212,7 @@ impl Catalog {
     pub(super) fn pods_with(&self, files: &BTreeSet<FileId>) -> impl Iterator<Item = String> {
         self.generations
             .iter()
-            .filter_map(|((_, id, _), dir)| match &dir.owner {
+            .filter_map(|(GenerationKey { id, .. }, dir)| match &dir.owner {
                 Owner::Pod(name) if files.contains(&(id.file, id.born_at)) => Some(name.clone()),
                 _ => None,
             })
@@ -222,8 +226,9 @@ impl Catalog {
         earlier_pods: &BTreeSet<String>,
         existing_files: &BTreeSet<FileId>,
     ) -> Result<(), Failure> {
-        let is_timeless =
-            |key: &&GenerationKey| key.1.born_at == WallNs::ZERO && self.hour(key) == Hour::UNKNOWN;
+        let is_timeless = |key: &&GenerationKey| {
+            key.id.born_at == WallNs::ZERO && self.hour(key) == Hour::UNKNOWN
+        };
         let timeless: Vec<_> = self
             .generations
             .keys()
@@ -237,7 +242,7 @@ impl Catalog {
         let mut files: BTreeSet<FileId> = self
             .generations
             .keys()
-            .map(|(_, id, _)| (id.file, id.born_at))
+            .map(|GenerationKey { id, .. }| (id.file, id.born_at))
             .collect();
         files.retain(|file| existing_files.contains(file));
         let rounds = files
@@ -253,10 +258,10 @@ impl Catalog {
                 continue;
             }
             let born_at = match self.sample(key) {
-                Sample::Object(object) if key.1.born_at == WallNs::ZERO => {
+                Sample::Object(object) if key.id.born_at == WallNs::ZERO => {
                     object.1.saved_at.convert()
                 }
-                _ => key.1.born_at,
+                _ => key.id.born_at,
             };
             self.by_birth.insert((born_at, key.clone()));
             if dir.hour != Hour::UNKNOWN {
@@ -298,7 +303,7 @@ impl Catalog {
     /// Notes that a generation was found in a file, so that no other file is compared with it.
     pub(super) fn claim(&mut self, key: GenerationKey) {
         let uploaded_at = self.label(&key).map(|label| label.saved_at.convert());
-        for born_at in uploaded_at.into_iter().chain([key.1.born_at]) {
+        for born_at in uploaded_at.into_iter().chain([key.id.born_at]) {
             self.by_birth.remove(&(born_at, key.clone()));
             self.by_hour
                 .remove(&(self.hour(&key), born_at, key.clone()));
@@ -319,7 +324,7 @@ impl Catalog {
                 .cloned()
                 .collect();
             let samples =
-                try_join_all(keys.iter().map(|(_, _, dir)| Sample::read(store, dir))).await?;
+                try_join_all(keys.iter().map(|key| Sample::read(store, &key.dir))).await?;
             for (key, (sample, key_count)) in keys.into_iter().zip(samples) {
                 self.samples.insert(key, sample);
                 self.sampled_keys += key_count;
@@ -356,7 +361,11 @@ fn lowest_key() -> GenerationKey {
         born_at: WallNs::ZERO,
         round: 0,
     };
-    (String::new(), id, String::new())
+    GenerationKey {
+        stream: String::new(),
+        id,
+        dir: String::new(),
+    }
 }
 
 // === impl Dir ===

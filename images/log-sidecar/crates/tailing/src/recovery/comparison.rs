@@ -100,7 +100,7 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
     }
 
     async fn list(&self, key: &GenerationKey) -> Result<Objects, Failure> {
-        let mut listed = archive::list(self.store, &key.2).await?;
+        let mut listed = archive::list(self.store, &key.dir).await?;
         Ok(listed.remove(key).unwrap_or_default())
     }
 
@@ -171,7 +171,7 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
             let keys: Vec<_> = self
                 .catalog
                 .of_file((id.file, id.born_at))
-                .filter(|key| key.1 == id)
+                .filter(|key| key.id == id)
                 .cloned()
                 .collect();
             if !keys.is_empty() || !self.catalog.list_next(self.store, since).await? {

@@ -269,7 +269,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
 
     /// Whether a generation is of another file, which may have been truncated after it was copied to this one.
     fn may_end_early(&self, key: &GenerationKey) -> bool {
-        let original = (key.1.file, key.1.born_at);
+        let original = (key.id.file, key.id.born_at);
         let may_be_emptied =
             self.existing_files.contains(&original) || self.catalog.has_later_round(key);
         original != file_id(self.found) && may_be_emptied
@@ -280,7 +280,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         let stat = self.file.stat().unwrap_or_default();
         let path = &self.found.path;
         // If the file of a generation still exists and has other content, it was emptied.
-        let is_emptied = self.existing_files.contains(&(key.1.file, key.1.born_at));
+        let is_emptied = self.existing_files.contains(&(key.id.file, key.id.born_at));
         let is_related = |label: &Label| {
             // The size of a compressed file may not be known yet.
             let mut stat = stat;
@@ -304,8 +304,8 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
     async fn with_successors(&mut self, first: &GenerationKey) -> Result<Chain, Failure> {
         let later: Vec<_> = self
             .catalog
-            .of_file((first.1.file, first.1.born_at))
-            .filter(|key| key.1 > first.1)
+            .of_file((first.id.file, first.id.born_at))
+            .filter(|key| key.id > first.id)
             .cloned()
             .collect();
         let mut log = vec![first.clone()];
@@ -319,7 +319,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
                 .catalog
                 .label(&key)
                 .and_then(|label| label.origin.follows);
-            if log.iter().any(|earlier| Some(earlier.1) == follows) {
+            if log.iter().any(|earlier| Some(earlier.id) == follows) {
                 log.push(key);
                 rounds_between = 0;
             } else if rounds_between == ROUNDS_BETWEEN_MAX {
@@ -343,7 +343,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         key: &GenerationKey,
         is_related: &dyn Fn(&Label) -> bool,
     ) -> Result<Option<Common>, Failure> {
-        let since = self.earliest_hour(key.1.born_at);
+        let since = self.earliest_hour(key.id.born_at);
         let mut comparison = Comparison {
             may_end_early: self.may_end_early(key),
             store: self.store,

@@ -22,15 +22,15 @@ use crate::tail::{Incident, Job, Now, Policy, Tail};
 
 /// The last life ends after this many turns with nothing to save.
 const QUIET_TURNS: u32 = 40;
-/// During the final drain, the number of turns between two looks and between two searches.
-const LOOK_TURNS: u32 = 4;
+/// During the final drain, the number of turns between two polls and between two searches.
+const POLL_TURNS: u32 = 4;
 const SEARCH_TURNS: u32 = 15;
 
 /// A step of the simulated process. Each turn has one.
 #[derive(Clone, Copy)]
 pub(super) enum Action {
     Search,
-    Look,
+    Poll,
     BeginUpload,
     FinishUpload,
 }
@@ -118,11 +118,11 @@ impl Process<'_> {
             saver,
             jobs,
         } = self;
-        let is_check = matches!(action, Action::Search | Action::Look) && jobs.is_empty();
+        let is_check = matches!(action, Action::Search | Action::Poll) && jobs.is_empty();
         match action {
             Action::Search => tail.scan(now(world)),
-            Action::Look => {
-                tail.look(now(world));
+            Action::Poll => {
+                tail.poll(now(world));
             }
             Action::BeginUpload => jobs.extend(tail.next(now(world))),
             Action::FinishUpload => {
@@ -153,9 +153,9 @@ impl Process<'_> {
             self.tail.drain(now(world));
             world.pass_time();
 
-            let action = if turns.is_multiple_of(LOOK_TURNS) {
-                // Looks take most of the test's time, so they are rare once no more faults can happen.
-                Action::Look
+            let action = if turns.is_multiple_of(POLL_TURNS) {
+                // Polls take most of the test's time, so they are rare once no more faults can happen.
+                Action::Poll
             } else if !self.jobs.is_empty() {
                 Action::FinishUpload
             } else if turns.is_multiple_of(SEARCH_TURNS) || !self.tail.is_due(now(world)) {

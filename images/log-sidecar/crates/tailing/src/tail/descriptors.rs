@@ -149,7 +149,7 @@ impl<D: Disk> Tail<D> {
         if was_missing && file.is_some() && inode.born_at == WallNs::ZERO {
             unidentified.reappeared_at = Some(self.scans.count());
         }
-        unidentified.looked_at = now.monotonic;
+        unidentified.polled_at = now.monotonic;
         unidentified.ticket = ticket;
         if !is_unchanged && file.is_some() {
             // Another file may have got the number of the copy.
@@ -185,11 +185,11 @@ impl<D: Disk> Tail<D> {
                 }
                 (Some((_, slot)), _) if has_room || self.logs.count(List::Open) == 0 => {
                     let first_new_slot = self.next_slot;
-                    self.look_at(slot, now);
+                    self.poll_file(slot, now);
                     self.settle(slot, now);
-                    // A new log in an overwritten file keeps the descriptor until its first look.
+                    // A new log in an overwritten file keeps the descriptor until its first poll.
                     Slot::each(first_new_slot..self.next_slot)
-                        .for_each(|slot| self.look_at(slot, now));
+                        .for_each(|slot| self.poll_file(slot, now));
                 }
                 _ => return,
             }
@@ -227,8 +227,8 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Closes the file of a log for lack of descriptors, unless a last look gives it another rank. A file that is
-    /// written all the time gets no last look, or it would never make room for others.
+    /// Closes the file of a log for lack of descriptors, unless a last poll gives it another rank. A file that is
+    /// written all the time gets no last poll, or it would never make room for others.
     fn close_log(&mut self, slot: Slot, rank: u64, now: Now) {
         let file = self
             .logs
@@ -236,7 +236,7 @@ impl<D: Disk> Tail<D> {
             .and_then(|log| log.state.followed()?.file());
         let has_name = file.is_some_and(|file| file.stat().is_ok_and(|it| it.links > 0));
         if !self.lacks_descriptors || !has_name {
-            self.look_at(slot, now);
+            self.poll_file(slot, now);
         }
         self.note_closing(slot);
         let Some(log) = self.logs.get(&slot) else {
@@ -262,7 +262,7 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Closes an unidentified file for lack of descriptors, unless a last look gives it another rank.
+    /// Closes an unidentified file for lack of descriptors, unless a last poll gives it another rank.
     fn close_unidentified(&mut self, inode: Inode, rank: u64, now: Now) {
         self.decide(inode, now);
         if let Some(unidentified) = self.unidentified_files.get_mut(&inode)
@@ -285,8 +285,8 @@ impl<D: Disk> Tail<D> {
             return;
         }
 
-        // The file may have grown, or lost its name, since the last look.
-        self.look_at(slot, now);
+        // The file may have grown, or lost its name, since the last poll.
+        self.poll_file(slot, now);
         if let Some(log) = self.logs.get_mut(&slot)
             && matches!(log.state, State::Followed(_))
             && log.closing_rank().is_some_and(|rank| rank < NEVER)
@@ -363,7 +363,7 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Returns the path to which rotation has moved the file that was at `path`. Each directory is listed once in a
-    /// look or a search.
+    /// poll or a search.
     pub(super) fn path_beside(&mut self, path: &Path, inode: Inode) -> Option<PathBuf> {
         let new_path = self.neighbours.find(&self.disk, path, inode)?;
         self.is_at(&new_path, inode).then_some(new_path)

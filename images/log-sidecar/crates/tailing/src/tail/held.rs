@@ -46,7 +46,7 @@ impl<D: Disk> Tail<D> {
     pub fn has_moved_from(&mut self, held: Vec<HeldFile<D::File>>, now: Now) -> bool {
         let mut has_moved = false;
         for HeldFile { found, slot, .. } in held {
-            self.look_at(slot, now);
+            self.poll_file(slot, now);
             has_moved |= self.logs.get(&slot).is_none_or(|log| {
                 matches!(log.state, State::Replaced(_)) || log.generation.inode != found.stat.inode
             });

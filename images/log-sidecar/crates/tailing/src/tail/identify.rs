@@ -81,7 +81,7 @@ impl<D: Disk> Tail<D> {
     /// Checks the unidentified files that may have changed.
     pub(super) fn check_unidentified(&mut self, now: Now) {
         self.update_lists(now);
-        let mut inodes = self.unidentified_files.due(List::Look, now.monotonic);
+        let mut inodes = self.unidentified_files.due(List::Poll, now.monotonic);
         // An original must be known before its copies, which were found later.
         inodes.sort_by_cached_key(|inode| self.unidentified_files.get(inode).map(|it| it.found_at));
         for inode in inodes {
@@ -115,7 +115,7 @@ impl<D: Disk> Tail<D> {
             unidentified.is_proven_copy = false;
         }
         unidentified.stat = stat;
-        unidentified.looked_at = now.monotonic;
+        unidentified.polled_at = now.monotonic;
         unidentified.confirm_wiped(&file);
         if stat.links == 0 && stat.size > 0 && unidentified.wiped_bytes.is_some() {
             // A program like `shred` has overwritten the file and deleted it.
@@ -150,7 +150,7 @@ impl<D: Disk> Tail<D> {
                 let searched_stat = unidentified.found.stat;
                 let slot = self.begin(unidentified.found, file, unidentified.sequence, now);
                 // Files that are found after this one are compared with its first lines.
-                self.look_at(slot, now);
+                self.poll_file(slot, now);
                 self.await_search_if_changed(slot, &searched_stat);
             }
             Identity::Continues(slot) => {
@@ -524,7 +524,7 @@ impl<D: Disk> Tail<D> {
         {
             // Lines that were written long ago are due at once.
             let age = now.wall.since(written_at);
-            followed.looked_at = now.monotonic - age.min(self.policy.age);
+            followed.polled_at = now.monotonic - age.min(self.policy.age);
         }
         self.owners.claim(inode, slot);
         self.write(slot);

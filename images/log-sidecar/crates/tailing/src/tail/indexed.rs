@@ -12,7 +12,7 @@ pub(super) enum List {
     /// Items whose other entries become outdated at this time.
     Outdated,
     /// Files that are checked for changes at this time.
-    Look,
+    Poll,
     /// Logs with an upload that is due, by urgency.
     Upload,
     /// Logs with whole lines that have waited since this time.

@@ -6,7 +6,7 @@ use super::indexed::{Entry, List};
 use super::log::Log;
 use super::tickets::Ticket;
 use super::unidentified::UnidentifiedFile;
-use super::{Lag, Now, Tail, next_look};
+use super::{Lag, Now, Tail, next_poll};
 use crate::disk::Disk;
 
 impl<D: Disk> Tail<D> {
@@ -69,15 +69,15 @@ impl<D: Disk> Tail<D> {
         let is_unfinished = unsaved > 0 && self.lacks_line_end(log, now);
         let nonzero = |bytes: u64| (bytes > 0).then_some(bytes);
 
-        let looked_at = log
+        let polled_at = log
             .state
             .followed()
-            .map_or(MonotonicMs::ZERO, |it| it.looked_at);
+            .map_or(MonotonicMs::ZERO, |it| it.polled_at);
         let is_waiting = has_lines || log.is_unseen() || log.state.is_searched();
-        let look_at = if is_waiting || self.draining.is_some() {
+        let poll_file = if is_waiting || self.draining.is_some() {
             MonotonicMs::ZERO
         } else {
-            next_look(log.grown_at, looked_at, now)
+            next_poll(log.grown_at, polled_at, now)
         };
 
         let ticket = log.ticket();
@@ -86,7 +86,7 @@ impl<D: Disk> Tail<D> {
                 List::Outdated,
                 self.next_deadline(log, now).map(MonotonicMs::ticks),
             ),
-            (List::Look, ticket.is_none().then_some(look_at.ticks())),
+            (List::Poll, ticket.is_none().then_some(poll_file.ticks())),
             (List::AwaitsDescriptor, ticket.map(Ticket::rank)),
             (List::Upload, self.urgency(log, now).map(u64::from)),
             (
@@ -117,14 +117,14 @@ impl<D: Disk> Tail<D> {
         entries: &mut Vec<Entry>,
     ) {
         let unsaved = unidentified.unsaved();
-        let look_at = if unsaved > 0 || self.draining.is_some() {
+        let poll_file = if unsaved > 0 || self.draining.is_some() {
             MonotonicMs::ZERO
         } else {
-            next_look(unidentified.since, unidentified.looked_at, now)
+            next_poll(unidentified.since, unidentified.polled_at, now)
         };
         entries.push(match unidentified.ticket {
             Some(ticket) => (List::AwaitsDescriptor, ticket.rank()),
-            None => (List::Look, look_at.ticks()),
+            None => (List::Poll, poll_file.ticks()),
         });
         if unsaved > 0 {
             entries.push((List::Unsaved, unsaved));

@@ -23,7 +23,7 @@ pub(super) struct Log<F> {
     pub(super) state: State<F>,
     /// The last bytes of the log, if they are in memory.
     pub(super) recent: Option<Box<Recent>>,
-    /// The first bytes of the log, by which its copies find it. Empty until a look has read them.
+    /// The first bytes of the log, by which its copies find it. Empty until a poll has read them.
     pub(super) opening: Opening,
     pub(super) upload: Upload,
     /// Whether the file was closed for lack of descriptors, although it may get more lines.
@@ -116,7 +116,7 @@ pub(super) struct Followed<F> {
     pub(super) stat: Stat,
     /// The window at the end of the file at the last check.
     pub(super) edge: Window,
-    pub(super) looked_at: MonotonicMs,
+    pub(super) polled_at: MonotonicMs,
     pub(super) trust: Trust,
     /// Whether a later modification time proves nothing: the file was written to while it was compared, or its
     /// application truncates the preallocated zeros when it exits.
@@ -282,7 +282,7 @@ impl<F> Followed<F> {
             ),
             stat,
             edge,
-            looked_at: MonotonicMs::ZERO,
+            polled_at: MonotonicMs::ZERO,
             trust: Trust::Unseen,
             has_vague_time: false,
         }
@@ -474,7 +474,7 @@ impl<F> Log<F> {
     }
 
     /// Suspends uploads until a check has compared the file with all saved content.
-    pub(super) fn doubt(&mut self) {
+    pub(super) fn mark_unverified(&mut self) {
         if self.generation.saved == 0 || self.generation.content.is_none() {
             return;
         }

@@ -147,7 +147,7 @@ impl<F: File> Log<F> {
             .is_some_and(|(log_content, file_content)| log_content.is_same(&file_content))
     }
 
-    /// Fails with the result of this look unless the file still has the windows and unsaved bytes of the last one.
+    /// Fails with the result of this poll unless the file still has the windows and unsaved bytes of the last one.
     fn check_known(&self, followed: &Followed<F>, file: &F) -> Result<(), Observation> {
         let has_window = |window: &Window| window.is_in(file).or(Err(Observation::Unclear));
         if !has_window(&self.generation.head)? || !has_window(&followed.edge)? {
@@ -203,7 +203,7 @@ impl<F: File> Log<F> {
     }
 
     /// Compares a file with all saved content. Returns its fingerprint and the time of the last write before it was
-    /// read, or else the result of this look.
+    /// read, or else the result of this poll.
     fn compare(&self, followed: &Followed<F>, file: &F) -> Result<(Prefix, WallNs), Observation> {
         self.check_known(followed, file)?;
         let Generation { content, tail, .. } = &self.generation;

@@ -1,7 +1,7 @@
 //! Notices new files that repeat a part of any log, whatever its stream, and even if its file is gone.
 //!
 //! The result only feeds a counter. Logs are remembered by the windows that following them has computed anyway: the
-//! first one, and one at the end of each object and each look. A file that has none of these is not noticed.
+//! first one, and one at the end of each object and each poll. A file that has none of these is not noticed.
 
 use std::collections::BTreeSet;
 

@@ -38,7 +38,7 @@ struct Candidate<F> {
 impl<D: Disk> Tail<D> {
     /// Searches for files. Known files are looked at first, so that it is known which logs have lost theirs.
     pub fn scan(&mut self, now: Now) {
-        self.look_at_due(now);
+        self.poll_due(now);
         self.scans.begin();
         self.repeats.begin_scan();
         for slot in self.logs.all(List::AwaitsSearch) {
@@ -97,8 +97,8 @@ impl<D: Disk> Tail<D> {
             is_fresh.then(|| (has_compressed_extension(name), name.len()))
         });
         self.leave_excluded(now);
-        let has_unnamed_files = self.look_at_vanished(&inodes, now);
-        self.look_at_unseen(now);
+        let has_unnamed_files = self.poll_vanished(&inodes, now);
+        self.poll_unseen(now);
         self.forget_vanished_files(&inodes, now);
         let earlier_request = self.scans.begin_identifying();
         self.ignore(old_files, now);
@@ -113,7 +113,7 @@ impl<D: Disk> Tail<D> {
             true => self.postpone_search(),
             false => self.search_beside(now),
         }
-        self.look_at_unseen(now);
+        self.poll_unseen(now);
         self.mark_rotated(has_unnamed_files, now);
         for path in self.disk.take_missed() {
             self.incidents.report(Incident::Missed, &path);
@@ -215,9 +215,9 @@ impl<D: Disk> Tail<D> {
         }
         if is_quiet {
             // The search has just seen its size and time.
-            self.note_look(slot, now);
+            self.note_poll(slot, now);
         } else {
-            self.look_at(slot, now);
+            self.poll_file(slot, now);
         }
         self.settle(slot, now);
         true
@@ -251,13 +251,13 @@ impl<D: Disk> Tail<D> {
 
     /// Looks at files that no search has found: they were deleted, or have a name that no pattern matches. Returns
     /// whether there are any.
-    fn look_at_vanished(&mut self, inodes: &BTreeSet<Inode>, now: Now) -> bool {
+    fn poll_vanished(&mut self, inodes: &BTreeSet<Inode>, now: Now) -> bool {
         let vanished = self.logs.select(|_, log| {
             matches!(log.state, State::Followed(_)) && !inodes.contains(&log.generation.inode)
         });
         for slot in &vanished {
             self.locate_closed(*slot, now);
-            self.look_at(*slot, now);
+            self.poll_file(*slot, now);
             self.settle(*slot, now);
         }
         !vanished.is_empty()
@@ -437,7 +437,7 @@ impl<D: Disk> Tail<D> {
         })
     }
 
-    /// Continues a log in its own file, which was found again after a restart. The first look shows whether
+    /// Continues a log in its own file, which was found again after a restart. The first poll shows whether
     /// the file still has the log's content, and opens the file if none is given.
     pub(super) fn take_own(
         &mut self,
@@ -468,7 +468,7 @@ impl<D: Disk> Tail<D> {
         if is_renamed {
             self.write(slot);
         }
-        self.look_at(slot, now);
+        self.poll_file(slot, now);
     }
 
     /// Continues a log in a copy, which has all that was saved, or all of it but the last lines.
@@ -516,7 +516,7 @@ impl<D: Disk> Tail<D> {
         self.unidentified_files.remove(&stat.inode);
         self.owners.claim(stat.inode, slot);
         self.write(slot);
-        self.look_at(slot, now);
+        self.poll_file(slot, now);
     }
 }
 
@@ -527,7 +527,7 @@ impl<F: File> Log<F> {
     fn may_be_beside(&self) -> bool {
         match &self.state {
             State::Missing(ended) => ended.cause != Cause::Pinned && !self.is_uploading(),
-            // The last lines may have been written after the last look.
+            // The last lines may have been written after the last poll.
             State::Replaced(_) => !self.is_uploading(),
             State::Followed(_) | State::Deleted(..) | State::Excluded | State::Succeeded => false,
         }

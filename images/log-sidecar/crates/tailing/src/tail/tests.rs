@@ -316,7 +316,7 @@ fn quiet_files_are_checked_rarely() {
     assert_eq!(tail.lag(at(40)).unsaved_bytes, 0);
     let before = files.0.lock().stat_calls;
     for second in 40..70 {
-        tail.look(at(second));
+        tail.poll(at(second));
     }
     let stat_calls = files.0.lock().stat_calls - before;
     assert!(stat_calls < 1200, "100 files in 30 seconds: {stat_calls}");
@@ -371,7 +371,7 @@ fn a_quiet_file_may_be_copied_and_emptied() {
             match second % 10 {
                 0 => save(&mut tail, &store, at(second)),
                 _ => {
-                    tail.look(at(second));
+                    tail.poll(at(second));
                 }
             }
         }
@@ -571,16 +571,16 @@ fn unsaved_deleted_files_stay_within_max_pinned() {
         .iter()
         .for_each(|name| files.write(name, &format!("{name}\n"), 0));
     tail.scan(at(0));
-    tail.look(at(0));
+    tail.poll(at(0));
     files.0.lock().unlinked = names.map(|name| Path::new("/logs").join(name)).into();
-    tail.look(at(1));
+    tail.poll(at(1));
     assert_eq!(
         (tail.lag(at(1)).pinned_bytes, tail.lost(Cause::Pinned)),
         (6, 0)
     );
     for second in 2..30 {
         save(&mut tail, &store, at(second));
-        tail.look(at(second));
+        tail.poll(at(second));
     }
     // The last file was saved; the others are reported.
     assert_eq!(

@@ -23,7 +23,7 @@ pub(super) struct UnidentifiedFile<F> {
     /// Since when the file has had its current size.
     pub(super) since: MonotonicMs,
     pub(super) found_at: MonotonicMs,
-    pub(super) looked_at: MonotonicMs,
+    pub(super) polled_at: MonotonicMs,
     /// The slot of the log that contains all of this file, and the file size at which that was verified.
     pub(super) copy_of: Option<(Slot, u64)>,
     /// Whether more than its bytes shows that the file is a copy; see `copies`.
@@ -48,7 +48,7 @@ impl<F> UnidentifiedFile<F> {
             stat: Stat::default(),
             since: now.monotonic,
             found_at: now.monotonic,
-            looked_at: MonotonicMs::ZERO,
+            polled_at: MonotonicMs::ZERO,
             copy_of: None,
             is_proven_copy: false,
             unclaimed_head: None,

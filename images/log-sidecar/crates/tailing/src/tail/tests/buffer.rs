@@ -18,7 +18,7 @@ fn tail_with_defaults(files: &Files) -> Tail<Files> {
 
 /// Lets a second pass in which the process looks at its files, and searches only if it has a reason.
 fn run(tail: &mut Tail<Files>, store: &Objects, second: u64) {
-    tail.look(at(second));
+    tail.poll(at(second));
     if tail.wants_scan(at(second)) {
         tail.scan(at(second));
     }

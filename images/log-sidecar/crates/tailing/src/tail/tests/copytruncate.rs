@@ -4,7 +4,7 @@ use super::*;
 
 const OLD_LINE: &str = "a line from before the rotation\n";
 const NEW_LINE: &str = "a longer line, which was written after the rotation\n";
-/// The log is emptied before one of this many accesses. That is more than a search and a look need.
+/// The log is emptied before one of this many accesses. That is more than a search and a poll need.
 const ACCESSES_MAX: usize = 60;
 
 /// How log-sidecar knows the log when the application writes the old line.
@@ -73,7 +73,7 @@ fn prepare(known: Known, files: &Files, tail: &mut Tail<Files>, store: &Objects)
     }
 }
 
-/// Acts as the thread that watches files: it searches if it is notified of a new file, or if a look requests a search.
+/// Acts as the thread that watches files: it searches if it is notified of a new file, or if a poll requests a search.
 /// Returns a description of the result if it is wrong.
 fn play(case: Case) -> Option<String> {
     let files = Files::default();
@@ -96,7 +96,7 @@ fn play(case: Case) -> Option<String> {
     };
     files.0.lock().interference = Some((case.accesses_before, Box::new(rotate)));
 
-    tail.look(at(31));
+    tail.poll(at(31));
     if case.is_copied_early || tail.wants_scan(at(31)) {
         tail.scan(at(31));
     }
@@ -135,7 +135,7 @@ fn lines_are_saved_once_and_in_order_whenever_the_log_is_emptied() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// A look sees the first line of a file, which is emptied before a search can confirm that it is a new log.
+/// A poll sees the first line of a file, which is emptied before a search can confirm that it is a new log.
 fn empty_before_identification(copy: Option<&str>) -> (String, u64) {
     let files = Files::default();
     let store = Objects::default();
@@ -143,7 +143,7 @@ fn empty_before_identification(copy: Option<&str>) -> (String, u64) {
     prepare(Known::AsEmptyFile, &files, &mut tail, &store);
     let old_lines = OLD_LINE.repeat(40);
     files.write("a.log", &old_lines, 30_000);
-    tail.look(at(31));
+    tail.poll(at(31));
 
     if let Some(copy) = copy {
         files.write(copy, &old_lines, 31_100);

@@ -72,7 +72,7 @@ fn a_new_line_costs_the_same_beside_many_quiet_files() {
 
         let work_before = work(&files);
         files.write("0.log", "a third line\n", DAY_MS + 601_000);
-        tail.look(at(601));
+        tail.poll(at(601));
         assert!(!tail.wants_scan(at(601)));
         upload(&mut tail, &store, at(601));
         assert_eq!(tail.lag(at(601)).unsaved_bytes, 0);

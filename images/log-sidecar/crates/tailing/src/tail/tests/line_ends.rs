@@ -34,7 +34,7 @@ fn an_incomplete_line_waits_for_its_end_and_is_not_overdue() {
     assert_eq!(texts(&store), ["one\n", "other\n"]);
 
     files.write("worker-1.log", "o\n", 3_600_500);
-    tail.look(at(3601));
+    tail.poll(at(3601));
     assert_eq!(tail.lag(at(3601)).overdue, Duration::ZERO);
     save(&mut tail, &store, at(3602));
     assert_eq!(texts(&store), ["one\n", "other\n", "two\n"]);

@@ -4,7 +4,7 @@ use super::*;
 
 const LINE: &str = "a line that is saved before the log is shredded\n";
 const LINES: usize = 40;
-/// Each step comes before one of this many accesses. That is more than a look and a search need.
+/// Each step comes before one of this many accesses. That is more than a poll and a search need.
 const ACCESSES_MAX: usize = 25;
 
 #[derive(Clone, Copy, Debug)]
@@ -128,7 +128,7 @@ fn a_growing_log_of_any_bytes_is_saved_before_it_is_deleted() {
     let mut rng = testing::Rng::from_environment();
     for round in 0..120 {
         let (files, store, mut tail) = saved_log();
-        // `a.log` is truncated and refilled between two looks.
+        // `a.log` is truncated and refilled between two polls.
         let path = Path::new("/logs").join(["a.log", "new.log"][round % 2]);
         let mut text = Vec::new();
         for second in 3..12 {
