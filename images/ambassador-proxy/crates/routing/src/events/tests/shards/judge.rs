@@ -85,8 +85,11 @@ impl World {
         {
             return;
         }
-        // The keys of input that was read ahead are unknown.
-        let must_stay = peer.healthy_end.is_some() || self.cases.contains("read-ahead");
+        // The keys of input that was read ahead are unknown. After a failover, the later requests of the same
+        // client need the new primary, which is healthy.
+        let must_stay = peer.healthy_end.is_some()
+            || self.cases.contains("read-ahead")
+            || self.cases.contains("failover in a cluster");
         self.note(
             "error instead of a disconnect",
             self.setting.disconnects && must_stay,
@@ -97,7 +100,8 @@ impl World {
             || (error.contains("slot is moving") && self.cases.contains("failover in a cluster"));
         assert!(
             is_lost && (is_moved || must_stay || !self.setting.disconnects),
-            "{error:?} for {expected:?}"
+            "{error:?} for {expected:?}, after {:?}",
+            self.cases
         );
         self.cases.insert("error for a lost primary");
     }

@@ -8,6 +8,7 @@ use super::World;
 use super::nodes::{Connection, Mode, Role};
 use crate::client::replies::CloseState;
 use crate::config::Address;
+use crate::connection::upstream::ServerKind;
 use crate::table::{ClientIndex, UpstreamIndex};
 use crate::{ConnectionState, Failure};
 
@@ -128,7 +129,10 @@ impl World {
         let connection = &self.connections[&index];
         let node = &self.nodes.all[connection.node];
         let mode = node.mode;
-        if matches!(mode, Mode::Dead | Mode::Hangs) && node.role == Role::Replica {
+        // The proxy may not know yet that a replica was promoted.
+        let is_replica = node.role == Role::Replica
+            || self.core.upstreams.connections[index].kind == ServerKind::Replica;
+        if matches!(mode, Mode::Dead | Mode::Hangs) && is_replica {
             let up = &self.core.upstreams.connections[index];
             let has_requests = !up.pending.is_empty();
             self.note("replica fails while replying", up.reader.streams_reply());
