@@ -57,6 +57,8 @@ services:
       - -filer
       - -s3
       - -s3.config=/etc/store/identities.json
+    # The image keeps this database in /data, which belongs to root.
+    environment: {WEED_LEVELDB2_DIR: /tmp/filerldb2}
     # A new volume at /tmp is world-writable.
     volumes: ["./log-saver:/etc/store:ro", "store:/tmp"]
     mem_limit: 1g
