@@ -11,15 +11,22 @@ permissions:
   contents: read
 
 jobs:
+  # Together, these jobs are `.ci/run`.
   ci:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {cache: test, run: cargo test && cargo xtask test --remaining}
+          - {cache: lint, run: cargo xtask lint}
+          - {cache: containers, run: cargo xtask e2e && cargo xtask kubernetes --short}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      # Installs the toolchain that rust-toolchain.toml names.
-      - run: rustup toolchain install
-      # Provides the versions of Compose with which a test loads the recipes.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/prepare
         with:
-          init-shell: none
-      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" .ci/run
+          cache: ${{ matrix.cache }}
+      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" sh -ec '${{ matrix.run }}'
+      - name: Let the cache read what root has built
+        run: sudo chown -R "$USER" target ~/.cargo

@@ -36,7 +36,9 @@ jobs:
         with:
           # `compat` builds released commits.
           fetch-depth: 0
-      - run: rustup toolchain install
+      - uses: ./.github/actions/prepare
+        with:
+          cache: soak
       - name: Download Debian's kernel for the virtual machine
         run: |
           docker run --rm -i -v "$RUNNER_TEMP:/out" debian:12 sh -e <<'END'
@@ -45,3 +47,17 @@ jobs:
           mv linux-image-*.deb /out/kernel.deb
           END
       - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" "KERNEL=$RUNNER_TEMP/kernel.deb" cargo xtask soak "$IMAGE"
+      - name: Let the cache read what root has built
+        run: sudo chown -R "$USER" target ~/.cargo
+
+  kubernetes:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/prepare
+        with:
+          cache: containers
+      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask kubernetes
+      - name: Let the cache read what root has built
+        run: sudo chown -R "$USER" target ~/.cargo

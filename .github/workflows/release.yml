@@ -5,6 +5,8 @@ name: release
 on:
   push:
     tags: ["v*"]
+  # A rehearsal: everything but `publish`.
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -21,14 +23,22 @@ jobs:
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
-      - run: rustup toolchain install && rustup target add aarch64-unknown-linux-gnu
+      - uses: ./.github/actions/prepare
+        with:
+          cache: dry-run
+      - run: rustup target add aarch64-unknown-linux-gnu
       - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static
       # The dry run then compiles in the Rust image that users get, and builds no stand-in.
       - run: docker pull "$(sed -n 's/^ARG RUST_IMAGE=//p' Dockerfile.build)"
       # The tests install packages and start a second Docker engine, so they need root.
-      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask release --dry-run --tag "$GITHUB_REF_NAME"
+      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask release --dry-run ${TAG:+--tag "$TAG"}
+        env:
+          TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
+      - name: Let the cache read what root has built
+        run: sudo chown -R "$USER" target ~/.cargo
 
   publish:
+    if: github.event_name == 'push'
     needs: [gate, soak, dry-run]
     runs-on: ubuntu-24.04
     timeout-minutes: 120

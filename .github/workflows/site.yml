@@ -4,6 +4,9 @@ on:
   push:
     branches: [main]
   workflow_dispatch:
+  workflow_run:
+    workflows: [release]
+    types: [completed]
 
 permissions:
   contents: read
@@ -18,6 +21,14 @@ jobs:
       - uses: actions/checkout@v4
       # Installs the toolchain that rust-toolchain.toml names.
       - run: rustup toolchain install
+      - name: Name the registry if this version is released
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+          if gh release view "v$version" > /dev/null; then
+            echo "PUBLISHED_REGISTRY=ghcr.io/${GITHUB_REPOSITORY,,}" >> "$GITHUB_ENV"
+          fi
       - run: cargo xtask site
       - uses: actions/upload-pages-artifact@v3
         with: {path: target/site}

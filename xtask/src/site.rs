@@ -11,9 +11,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 
 use crate::process::{command, run as run_command};
+use crate::release::recipes::as_released;
 use crate::setup;
 
 const CONTENTS: &str = "docs/README.md";
+/// Variable with the registry of this version's images, once they are published.
+const PUBLISHED_REGISTRY: &str = "PUBLISHED_REGISTRY";
 
 /// Builds the site into `target/site/`. Fails if a link has no target.
 pub(crate) fn run() -> Result<()> {
@@ -26,9 +29,14 @@ pub(crate) fn run() -> Result<()> {
         fs::remove_dir_all(&book).with_context(|| format!("cannot remove {}", book.display()))?;
     }
     copy(&root.join("docs/book.toml"), &book.join("book.toml"))?;
+    let registry = std::env::var_os(PUBLISHED_REGISTRY)
+        .and_then(|it| it.into_string().ok())
+        .filter(|it| !it.is_empty());
     let summary = summary(&read(&root.join(CONTENTS))?);
     for page in pages(&summary) {
-        copy(&root.join(page), &book.join("src").join(page))?;
+        let source = book.join("src").join(page);
+        copy(&root.join(page), &source)?;
+        fs::write(&source, as_released(&read(&source)?, registry.as_deref())?)?;
     }
     fs::write(book.join("src/SUMMARY.md"), &summary)
         .with_context(|| format!("cannot write the table of contents to {}", book.display()))?;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 /// The notes for a version. `registry` is where its images are published.
 pub(super) fn of_version(version: &str, registry: Option<&str>) -> Result<String> {
     let changelog = fs::read_to_string(e2e::root().join("CHANGELOG.md"))?;
-    let changes = part_of(&changelog, version)
+    let changes = part_of(&super::recipes::as_released(&changelog, registry)?, version)
         .with_context(|| format!("CHANGELOG.md has no section `## {version}`"))?;
     Ok(format!("{}\n{changes}", how_to_use(version, registry)))
 }

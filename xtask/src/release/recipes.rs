@@ -55,7 +55,7 @@ pub(crate) fn files(paths: &[&str], registry: Option<&str>) -> Result<Vec<(Strin
         let bytes =
             fs::read(e2e::root().join(path)).with_context(|| format!("cannot read {path}"))?;
         let bytes = match String::from_utf8(bytes) {
-            Ok(text) => with_published_names(&text, registry)?.into_bytes(),
+            Ok(text) => as_released(&text, registry)?.into_bytes(),
             // Screenshots are not text.
             Err(error) => error.into_bytes(),
         };
@@ -67,19 +67,57 @@ pub(crate) fn files(paths: &[&str], registry: Option<&str>) -> Result<Vec<(Strin
 /// Puts the registry before the name of each of our images: `leader-elector:0.1.0` becomes
 /// `registry.example.com/team/leader-elector:0.1.0`.
 pub(super) fn with_published_names(text: &str, registry: Option<&str>) -> Result<String> {
-    let mut text = text.to_owned();
-    if let Some(registry) = registry {
-        for image in chosen_images(&[])? {
-            let local = format!("{image}:{VERSION}");
-            text = text.replace(&local, &format!("{registry}/{local}"));
-        }
+    let Some(registry) = registry else {
+        return Ok(text.to_owned());
+    };
+    let mut text = text.replace("oci://REGISTRY/", &format!("oci://{registry}/"));
+    for image in chosen_images(&[])? {
+        let local = format!("{image}:{VERSION}");
+        let published = format!("{registry}/{local}");
+        text = text
+            .replace(&local, &published)
+            .replace(&format!("REGISTRY/{published}"), &published)
+            .replace(&format!("/{published}"), &format!("/{local}"));
     }
     Ok(text)
+}
+
+/// Like [`with_published_names`], and removes the statements that this version is not released.
+pub(crate) fn as_released(text: &str, registry: Option<&str>) -> Result<String> {
+    let Some(place) = registry else {
+        return Ok(text.to_owned());
+    };
+    let text = text
+        .replace(
+            &format!("## {VERSION} (not released yet)"),
+            &format!("## {VERSION}"),
+        )
+        .replace(
+            &format!("Version {VERSION} is not released, so you build the images yourself."),
+            &format!("The images of version {VERSION} are in `{place}`."),
+        );
+    with_published_names(&text, registry)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_release_names_its_registry_once_and_does_not_deny_itself() {
+        testing::needs::program("git");
+        for (path, bytes) in files(&PATHS, Some("own.example/team")).unwrap() {
+            let text = String::from_utf8_lossy(&bytes).replace("oci://", "");
+            for wrong in [
+                "/own.example",
+                " REGISTRY/",
+                "0 is not released",
+                "not released yet",
+            ] {
+                assert!(!text.contains(wrong), "{path} has {wrong}");
+            }
+        }
+    }
 
     #[test]
     fn the_archive_has_every_page_of_the_manual() {

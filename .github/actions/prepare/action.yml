@@ -1,0 +1,22 @@
+name: prepare
+description: Prepares the runner for tests that run as root.
+inputs:
+  cache:
+    description: Name of the cache of compiled dependencies. Jobs that build the same things share one.
+    required: true
+runs:
+  using: composite
+  steps:
+    # A runner promises 14 GB, which the builds and the images exceed.
+    - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup /opt/hostedtoolcache/CodeQL
+      shell: bash
+    # Installs the toolchain that rust-toolchain.toml names.
+    - run: rustup toolchain install
+      shell: bash
+    - uses: Swatinem/rust-cache@v2
+      with:
+        shared-key: ${{ inputs.cache }}
+    # Provides Kubernetes, Helm, Compose and cargo-nextest.
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none
