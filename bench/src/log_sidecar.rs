@@ -26,7 +26,7 @@ pub(crate) const IMAGE: Image = Image {
     ],
     packages: &[testing::seaweed::PACKAGE],
     pinned: true,
-    ordinary: "CPU time to compress and upload 1 GB of logs",
+    ordinary: "CPU time to compress and upload logs, per GB",
     method: "Each program compresses a web server's log of 400 MB with zstd, and uploads it to the \
              same S3 store on loopback, on one core. rsyslog pipes its lines through `zstd -1` and \
              `rclone rcat` with `omprog`, and all these processes count.",

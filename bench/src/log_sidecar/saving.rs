@@ -49,7 +49,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     })?;
 
     report.record(Case::cost(IMAGE.ordinary, "s"), &results, "cpu");
-    let elapsed = Case::cost("Elapsed time to compress and upload 1 GB of logs", "s");
+    let elapsed = Case::cost("Elapsed time to compress and upload logs, per GB", "s");
     report.record(elapsed, &results, "elapsed");
     let memory = Case::cost("Peak resident memory while saving", "MB");
     report.record(memory, &results, "memory");
