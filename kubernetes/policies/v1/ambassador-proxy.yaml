@@ -83,7 +83,15 @@ spec:
                 dyn({"secret": {"name": dyn(variables.config), "optional": dyn(true)}})
               ]
             })
-          }}]
+          }}] +
+          (object.metadata.?annotations[?"container-patterns/ambassador-proxy-cpu-request"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/ambassador-proxy-cpu-request"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/ambassador-proxy-cpu-limit"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/cpu", value: object.metadata.?annotations[?"container-patterns/ambassador-proxy-cpu-limit"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/ambassador-proxy-memory-request"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/ambassador-proxy-memory-request"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/ambassador-proxy-memory-limit"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/memory", value: object.metadata.?annotations[?"container-patterns/ambassador-proxy-memory-limit"].value()}] : [])
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicyBinding

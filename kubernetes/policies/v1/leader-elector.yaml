@@ -24,7 +24,8 @@ spec:
         object.metadata.?ownerReferences[?0].name.or(object.metadata.?name).orValue("default")
     - name: suffix
       expression: >-
-        "pod-template-hash" in object.metadata.labels ? variables.owner.find("-[^-]+$") :
+        "pod-template-hash" in object.metadata.labels || "rollouts-pod-template-hash" in object.metadata.labels ?
+        variables.owner.find("-[^-]+$") :
         "job-name" in object.metadata.labels ? variables.owner.find("-[0-9]{8}$") : ""
     - name: election
       expression: >-
@@ -131,6 +132,14 @@ spec:
               ]
             })
           }}] +
+          (object.metadata.?annotations[?"container-patterns/leader-elector-cpu-request"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/leader-elector-cpu-request"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/leader-elector-cpu-limit"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/cpu", value: object.metadata.?annotations[?"container-patterns/leader-elector-cpu-limit"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/leader-elector-memory-request"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/leader-elector-memory-request"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/leader-elector-memory-limit"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/memory", value: object.metadata.?annotations[?"container-patterns/leader-elector-memory-limit"].value()}] : []) +
           (!has(object.metadata.annotations) ?
             [JSONPatch{op: "add", path: "/metadata/annotations", value: {}}] : []) +
           [JSONPatch{op: "add", path: "/metadata/annotations/container-patterns~1election", value: variables.election}]

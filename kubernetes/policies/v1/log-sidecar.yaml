@@ -97,6 +97,14 @@ spec:
             [JSONPatch{op: "add", path: "/spec/initContainers/0/securityContext/runAsGroup", value: object.spec.containers[0].?securityContext.?runAsGroup.value()}] : []) +
           (object.spec.containers[0].?securityContext.?runAsNonRoot.hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/securityContext/runAsNonRoot", value: object.spec.containers[0].?securityContext.?runAsNonRoot.value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/log-sidecar-cpu-request"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/log-sidecar-cpu-request"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/log-sidecar-cpu-limit"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/cpu", value: object.metadata.?annotations[?"container-patterns/log-sidecar-cpu-limit"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/log-sidecar-memory-request"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/log-sidecar-memory-request"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/log-sidecar-memory-limit"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/memory", value: object.metadata.?annotations[?"container-patterns/log-sidecar-memory-limit"].value()}] : []) +
           object.spec.containers[0].?volumeMounts.orValue([])
             .filter(it, !has(it.subPath) && !has(it.subPathExpr) && !it.?readOnly.orValue(false))
             .map(it, JSONPatch{op: "add", path: "/spec/initContainers/0/volumeMounts/-", value: {"name": it.name, "mountPath": it.mountPath}})

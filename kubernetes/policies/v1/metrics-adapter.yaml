@@ -96,7 +96,15 @@ spec:
                 dyn({"secret": {"name": dyn(variables.config), "optional": dyn(true)}})
               ]
             })
-          }}]
+          }}] +
+          (object.metadata.?annotations[?"container-patterns/metrics-adapter-cpu-request"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/metrics-adapter-cpu-request"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/metrics-adapter-cpu-limit"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/cpu", value: object.metadata.?annotations[?"container-patterns/metrics-adapter-cpu-limit"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-request"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-request"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-limit"].hasValue() ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/memory", value: object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-limit"].value()}] : [])
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicyBinding
