@@ -9,7 +9,26 @@ use crate::{dist, images, setup, stand_ins};
 
 /// Filters for the tests that belong to no recipe, with the images that each runs. The tests that run all images
 /// together are not listed, so no selection of images includes them.
-const OTHER_TESTS: [(&str, &[&str]); 11] = [
+const OTHER_TESTS: [(&str, &[&str]); 14] = [
+    ("manual::one_of_three_crons", &["leader-elector"]),
+    (
+        "manual::breakages::of_a_pod",
+        &[
+            "ambassador-proxy",
+            "container-init",
+            "log-sidecar",
+            "metrics-adapter",
+        ],
+    ),
+    (
+        "manual::breakages::of_ordinary",
+        &[
+            "ambassador-proxy",
+            "container-init",
+            "log-sidecar",
+            "metrics-adapter",
+        ],
+    ),
     (
         "applications::flask",
         &["ambassador-proxy", "log-sidecar", "metrics-adapter"],

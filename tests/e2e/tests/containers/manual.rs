@@ -1,5 +1,6 @@
 //! Runs the `docker run` and Compose blocks of the manual as printed, without a clone.
 
+mod breakages;
 mod page;
 mod placeholders;
 mod reader;

@@ -1,0 +1,108 @@
+//! Breaks the projects that the Compose guides print, and expects the status to name each cause in time.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+use super::{GUIDE, Reader, after};
+
+const NOTICED_WITHIN: Duration = Duration::from_secs(30);
+const PROXY: &str = "proxy /ambassador-proxy";
+const LOGS: &str = "logs /log-sidecar";
+const METRICS: &str = "metrics /metrics-adapter";
+
+/// Commands that break something, the service and binary that notice it, and a part of the finding. Nothing is repaired.
+type Breakage = (&'static str, &'static str, &'static str);
+
+const IN_BOTH_FORMS: [Breakage; 8] = [
+    (
+        "docker compose exec -T redis redis-cli config set maxmemory 1",
+        PROXY,
+        "OOM",
+    ),
+    ("docker compose kill redis", PROXY, "keeps failing: "),
+    (
+        "sed -i s/timeout/timout/ proxy/*.yml; docker compose kill -s HUP proxy",
+        PROXY,
+        "did you mean timeout?",
+    ),
+    (
+        "docker compose exec -T app bash -c 'printf %05000d 0 > /dev/tcp/metrics/8125 || printf %05000d 0 > /dev/tcp/127.1/8125'",
+        METRICS,
+        "above 4096 bytes",
+    ),
+    (
+        "docker compose exec -T app bash -c 'echo a=1 > /dev/udp/metrics/8125 || echo a=1 > /dev/udp/127.1/8125'",
+        METRICS,
+        "a=1",
+    ),
+    (
+        "sed -i 's|}]|}, {stream: jobs, path: /logs/jobs.txt}]|' log-sidecar/*.yml; docker compose kill -s HUP logs",
+        LOGS,
+        "no log file matches /logs/jobs.txt",
+    ),
+    (
+        "docker compose exec -T app ln -s /dev/stdout /logs/linked.log",
+        LOGS,
+        "stdout.md",
+    ),
+    (
+        "sed -i 's|saved:/var|/var|' compose.yml; docker compose rm -sf logs; docker compose up -d --no-deps logs",
+        LOGS,
+        "lost when the container is removed",
+    ),
+];
+
+fn check(reader: &Reader, own: &[Breakage]) -> Result<()> {
+    reader.wait_for("curl -s localhost:8000/session", "saved")?;
+    for process in [PROXY, LOGS, METRICS] {
+        reader.wait_for(
+            &format!("docker compose exec -T {process} ctl pod"),
+            "... ok",
+        )?;
+    }
+    for (commands, process, finding) in IN_BOTH_FORMS.iter().chain(own) {
+        reader.run(commands)?;
+        let start = Instant::now();
+        reader.wait_for(&format!("curl -s -m 3 -o /dev/null localhost:8000/prices || true; ! docker compose exec -T {process} ctl pod"), &format!("...{finding}..."))?;
+
+        ensure!(
+            start.elapsed() < NOTICED_WITHIN,
+            "`{commands}` was noticed late"
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn of_ordinary_services() -> Result<()> {
+    let reader = after(GUIDE)?;
+    check(
+        &reader,
+        &[(
+            "sed -i 's|, \"/var/lib/log-sidecar\"||' compose.yml; docker compose rm -sfv logs; docker compose up -d --no-deps logs",
+            LOGS,
+            "on no volume",
+        )],
+    )
+}
+
+#[test]
+fn of_a_pod() -> Result<()> {
+    const POD: &str = "pod /container-init";
+    let reader = Reader::new()?;
+    std::os::unix::fs::symlink(e2e::root(), reader.project.join("patterns"))?;
+    reader.save_files_of(GUIDE)?;
+    reader.follow("docs/fragments.md")?;
+    check(
+        &reader,
+        &[
+            (
+                "docker compose restart --no-deps proxy",
+                POD,
+                "its configuration is invalid",
+            ),
+            ("docker compose kill metrics", POD, "was killed"),
+        ],
+    )
+}
