@@ -77,7 +77,7 @@ groups:
           runbook_url: docs/alerts.md#scattergathersharddown
 
       - alert: ScatterGatherMergeFails
-        # As in the status, failures are lasting from a tenth of the requests on.
+        # The threshold of 10 % of the requests is the one at which the status shows `trouble`.
         expr: |
           (increase(scatter_gather_requests_total{outcome="merge_failed"}[2m]) > 0)
           >= ignoring (outcome) group_left

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-/// What is wrong with a line.
+/// The reason why a line of a metrics page is invalid.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum SyntaxError {
     /// The name of the metric is missing or invalid.

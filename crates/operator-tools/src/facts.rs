@@ -58,9 +58,9 @@ pub struct Loss {
     pub name: &'static str,
     /// The level of the finding.
     pub level: Level,
-    /// What is counted. It follows the number, as in `3 spans were lost`.
+    /// The text after the count, as in `3 spans were lost`.
     pub what: &'static str,
-    /// What to do.
+    /// The action that prevents further losses.
     pub remedy: &'static str,
 }
 

@@ -45,11 +45,11 @@ pub struct Outcomes {
 pub struct Problem {
     /// Never [`Level::Ok`].
     pub level: Level,
-    /// What has happened, such as `timed out`.
+    /// A short description of the failure, such as `timed out`.
     pub event: &'static str,
     /// The error.
     pub reason: String,
-    /// What an operator can do about this error.
+    /// The action that fixes this error.
     pub remedy: &'static str,
     at: Instant,
 }

@@ -33,7 +33,7 @@ const DESCRIPTORS_MIN: u64 = 128;
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the neighbours know about this process.
+/// The state that this process has announced to its neighbours.
 static OWN: Mutex<Own> = Mutex::new(Own::Unknown);
 
 enum Own {
@@ -143,7 +143,7 @@ impl Memory {
 
     /// Handles the waiting messages, and checks who still runs. Returns the number of messages.
     fn update(&mut self) -> usize {
-        // The list comes first: whoever is missing in it has already sent its last message.
+        // List the sockets before reading messages, so that a graceful shutdown is never taken for a crash.
         let running = sockets(PREFIX);
         let mut buffer = [0; MESSAGE_BYTES_MAX];
         let receive = || {

@@ -135,7 +135,7 @@ impl PulledKind {
         matches!(self, Self::Prometheus { .. })
     }
 
-    /// What to check when a scrape fails.
+    /// The remedy that the status shows for a failed scrape.
     #[must_use]
     pub fn remedy(&self) -> &'static str {
         match self {

@@ -21,7 +21,7 @@ const RESERVED: [&str; 6] = [
 
 pub(super) type HeaderFiles = BTreeMap<String, OneOrList<FilePath>>;
 
-/// Returns the headers of each shard, or an empty list if there are none.
+/// Returns the headers of each shard, or an empty list if the route has no `header-files`.
 pub(super) fn read(
     field: &Field<'_>,
     files: HeaderFiles,

@@ -72,7 +72,7 @@ pub(crate) struct Leaf {
     pub(crate) ca: Option<Arc<[CertificateDer<'static>]>>,
     /// Names of further request headers that leaves get.
     pub(crate) headers: Vec<HeaderName>,
-    /// The fixed headers of each shard. Empty if there are none.
+    /// The fixed headers of each shard. Empty without `header-files`.
     pub(crate) fixed_headers: Vec<HeaderMap>,
     /// Pointers to the fields that mark a leaf's response as partial.
     pub(crate) partial: Vec<Pointer>,

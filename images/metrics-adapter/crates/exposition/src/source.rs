@@ -78,7 +78,7 @@ pub(crate) enum Part {
     Created,
 }
 
-/// What few samples have.
+/// The optional parts of a sample, which are boxed because few samples have them.
 #[derive(Debug)]
 struct Details {
     timestamp_ms: Option<i64>,

@@ -59,7 +59,7 @@ impl Source {
     /// Reads a page.
     ///
     /// # Errors
-    /// As in Prometheus, one invalid line fails the whole page.
+    /// A line is invalid, or an OpenMetrics page is truncated.
     pub fn parse(text: &str, options: Options<'_>) -> Result<Self, InvalidPage> {
         let text = text.trim_start_matches('\u{feff}');
         if options.is_open_metrics && text.trim_end().lines().next_back() != Some("# EOF") {

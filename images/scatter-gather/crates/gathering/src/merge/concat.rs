@@ -13,7 +13,7 @@ use crate::record::Record;
 /// Whether the texts of a route's leaves begin with a row that names the columns.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum TableHeader {
-    /// They do, and the result has it once.
+    /// Each response begins with a header row, and the result has that row once.
     Present,
     /// Every row is data.
     Absent,

@@ -16,7 +16,7 @@ pub(super) enum Purpose {
     Comparison,
 }
 
-/// What happens in the current turn.
+/// The scheduled actions of the current turn, and the next crash.
 #[derive(Default)]
 pub(super) struct Plan {
     seed: u64,

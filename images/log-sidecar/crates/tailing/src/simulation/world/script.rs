@@ -12,7 +12,7 @@ use crate::simulation::judge::Record;
 const LOG: &str = "/logs/a.log";
 const OTHER_LOG: &str = "/logs/b.log";
 
-/// What an application or its rotation does.
+/// A write or a step of log rotation.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::simulation) enum Change {
     Write,
