@@ -24,6 +24,7 @@ use crate::source::{PoolSource, name_of};
 
 const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(1);
 const ADDRESS_WAIT_MAX: Duration = Duration::from_secs(2);
+const READ_LOG: &str = "read the server's log";
 
 /// The state of a server that the workers share with [`crate::addresses`], [`crate::health_check`] and
 /// [`crate::discovery`].
@@ -48,8 +49,8 @@ pub(crate) struct ServerLink {
     failing: Mutex<Option<Failing>>,
     /// Whether Sentinel or the cluster has stopped naming this server as a primary.
     is_replaced: AtomicBool,
-    /// The replies that were errors of the server.
-    replies: Outcomes,
+    /// Failed connections, timeouts and error replies, beside the good replies.
+    requests: Outcomes,
     error_replies: AtomicU64,
 }
 
@@ -59,6 +60,8 @@ struct Failing {
     error: ServerError,
     /// The failures of TLS that were logged.
     tls_failures: Vec<Failure>,
+    /// Whether a health check or a new connection has failed too.
+    is_confirmed: bool,
 }
 
 impl ServerLink {
@@ -75,7 +78,7 @@ impl ServerLink {
             logged_refusals: Mutex::default(),
             failing: Mutex::default(),
             is_replaced: AtomicBool::new(false),
-            replies: Outcomes::default(),
+            requests: Outcomes::default(),
             error_replies: AtomicU64::new(0),
         }
     }
@@ -144,11 +147,19 @@ impl ServerLink {
         Some(describe(&self.failing.lock().as_ref()?.error))
     }
 
-    /// Judges the errors among the server's replies, of which there were `replies` in all.
-    pub(crate) fn assess_replies(&self, replies: u64) -> Option<Problem> {
-        self.replies
+    /// Judges the share of failed requests. The server has sent `replies` replies in all.
+    pub(crate) fn assess_requests(&self, replies: u64) -> Option<Problem> {
+        self.requests
             .set_succeeded(replies.saturating_sub(self.error_replies.load(Relaxed)));
-        self.replies.assess()
+        self.requests.assess()
+    }
+
+    /// Whether more than one request shows that the server fails.
+    pub(crate) fn is_confirmed_failing(&self) -> bool {
+        self.failing
+            .lock()
+            .as_ref()
+            .is_some_and(|it| it.is_confirmed)
     }
 
     pub(crate) fn is_failing(&self) -> bool {
@@ -168,6 +179,21 @@ impl ServerLink {
     pub(crate) fn note_error(&self, error: &ServerError) {
         let is_tls = is_about_tls(error.failure);
         self.note_failure(error, is_tls.then_some(error.failure));
+        if let Some(failing) = &mut *self.failing.lock() {
+            failing.is_confirmed = true;
+        }
+    }
+
+    fn note_failed_request(&self, error: &ServerError) {
+        let remedy = if error.failure == Failure::TimedOut {
+            "look for slow commands on the server, or raise the pool's `timeout`"
+        } else {
+            READ_LOG
+        };
+        self.requests
+            .record(Setback::Failed, "failed", &describe(error), remedy);
+        self.note_failure(error, None);
+        self.request_discovery();
     }
 
     fn note_failure(&self, error: &ServerError, tls_failure: Option<Failure>) {
@@ -193,6 +219,7 @@ impl ServerLink {
         *failing = Some(Failing {
             error: error.clone(),
             tls_failures,
+            is_confirmed: false,
         });
         self.check_wanted.notify_one();
     }
@@ -221,24 +248,22 @@ impl ServerHooks for ServerLink {
     }
 
     fn failed(&self, failure: Failure) {
-        self.note_failure(&failure.into(), None);
-        self.request_discovery();
+        self.note_failed_request(&failure.into());
     }
 
     fn rejected(&self, reply: &[u8]) {
         let detail = reply[1..].trim_ascii_end().escape_ascii().to_string();
-        self.note_failure(&ServerError::new(Failure::Rejected, detail), None);
-        self.request_discovery();
+        self.note_failed_request(&ServerError::new(Failure::Rejected, detail));
     }
 
     fn could_not_serve(&self, reply: &[u8]) {
         let remedy = if reply.starts_with(b"-OOM") {
             "raise the server's `maxmemory`, set a `maxmemory-policy`, or delete keys"
         } else {
-            "read the server's log"
+            READ_LOG
         };
         self.error_replies.fetch_add(1, Relaxed);
-        self.replies.record(
+        self.requests.record(
             Setback::Failed,
             "replied with an error",
             &String::from_utf8_lossy(reply[1..].trim_ascii_end()),

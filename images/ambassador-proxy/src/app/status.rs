@@ -21,7 +21,7 @@ pub(super) fn describe(pools: &[ServedPool], now: MonotonicUs, facts: &mut Facts
     );
     let mut clients = 0;
     for pool in pools {
-        add_servers(pool, recent_since, &mut servers);
+        add_servers(pool, &mut servers);
         clients += u64::from(pool.health.clients.load(Relaxed));
     }
 
@@ -163,15 +163,10 @@ fn describe_pool(pool: &ServedPool) -> String {
     format!("{} ({} at {}{kind})", conf.name, conf.protocol, conf.listen)
 }
 
-fn add_servers(pool: &ServedPool, recent_since: MonotonicUs, table: &mut Table) {
+fn add_servers(pool: &ServedPool, table: &mut Table) {
     for (index, server) in pool.health.servers.iter_enumerated() {
         let total = |counter| pool.server_total(index, counter);
-        let (level, state) = health(
-            server,
-            &pool.links[index],
-            total(|it| &it.responses),
-            recent_since,
-        );
+        let (level, state) = health(server, &pool.links[index], total(|it| &it.responses));
         let address = if server.address.is_unknown_primary() {
             "unknown".to_owned()
         } else {
@@ -192,13 +187,8 @@ fn add_servers(pool: &ServedPool, recent_since: MonotonicUs, table: &mut Table) 
     }
 }
 
-fn health(
-    server: &Server,
-    link: &ServerLink,
-    replies: u64,
-    recent_since: MonotonicUs,
-) -> (Level, String) {
-    let problem = link.assess_replies(replies);
+fn health(server: &Server, link: &ServerLink, replies: u64) -> (Level, String) {
+    let problem = link.assess_requests(replies);
     if server.address.is_unknown_primary() {
         return (Level::Trouble, "not discovered yet".to_owned());
     }
@@ -224,23 +214,18 @@ fn health(
             ),
         );
     }
-    if let Some(reason) = link.failure_reason() {
+    if let Some(reason) = link.failure_reason()
+        && (link.is_confirmed_failing() || server.failures_in_a_row() > 1)
+    {
         return (Level::Trouble, format!("keeps failing: {reason}"));
     }
     if let Some(problem) = problem {
         return (problem.level, format!("{problem}; {}", problem.remedy));
     }
-    match server.failures_in_a_row() {
-        0 if replies == 0 => (Level::Ok, "not used yet".to_owned()),
-        0 => (Level::Ok, "responding".to_owned()),
-        _ if server.failed_at().convert() < recent_since => {
-            (Level::Ok, "not used since its last failure".to_owned())
-        }
-        // A single failure may be a connection that the server has closed.
-        1 => (
-            Level::Warning,
-            "failed once since its last reply".to_owned(),
-        ),
-        _ => (Level::Trouble, "keeps failing".to_owned()),
-    }
+    let state = if replies == 0 {
+        "not used yet"
+    } else {
+        "responding"
+    };
+    (Level::Ok, state.to_owned())
 }

@@ -216,3 +216,31 @@ fn a_recovered_server_is_ok_without_further_requests() {
         service(&cache.proxy)["level"] == "ok"
     });
 }
+
+#[test]
+fn one_timeout_among_many_replies_is_a_warning_that_names_the_setting() {
+    let servers = [Server::redis(&[])];
+    let port = free_port();
+    let proxy = Proxy::start(&config(port, Cache::KEYS, &servers), &[]);
+    let mut client = Client::connect(port);
+    for _ in 0..50 {
+        assert!(client.query(&["INCR", "a"]).starts_with(':'));
+    }
+
+    // Health checks still pass, because they write nothing.
+    let mut admin = servers[0].client();
+    admin.query(&["CLIENT", "PAUSE", "60000", "WRITE"]);
+    client.send(&testing::cache::request(&["INCR", "a"]));
+    assert!(!client.resp().is_ok_and(|reply| reply.starts_with(b":")));
+    assert_eq!(service(&proxy)["level"], "warning");
+
+    admin.query(&["CLIENT", "UNPAUSE"]);
+    assert!(Client::connect(port).query(&["INCR", "a"]).starts_with(':'));
+    proxy.wait_for_log(&["server recovered"]);
+    let status = service(&proxy);
+    assert_eq!(status["level"], "warning");
+    assert!(
+        status["findings"].to_string().contains("`timeout`"),
+        "{status}"
+    );
+}

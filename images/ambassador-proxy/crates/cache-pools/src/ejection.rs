@@ -62,8 +62,6 @@ pub struct Server {
     pub hooks: Arc<dyn ServerHooks>,
     /// Failures since the last reply.
     failures: AtomicU32,
-    /// The time of the last failure, in ms of the clock of the process.
-    failed_at_ms: AtomicU64,
     /// When the ejection may end, in ms of the clock of the process. 0 if the server is not ejected.
     ejected_until_ms: AtomicU64,
     /// Whether the server has refused the password, user or database of the pool when the proxy last connected.
@@ -158,7 +156,6 @@ impl Server {
             address: config.address.clone(),
             hooks,
             failures: AtomicU32::new(0),
-            failed_at_ms: AtomicU64::new(0),
             ejected_until_ms: AtomicU64::new(0),
             refuses_login: AtomicBool::new(false),
             is_bypassed: AtomicBool::new(false),
@@ -224,11 +221,6 @@ impl Server {
     /// How often the server has failed since its last reply or ejection.
     pub fn failures_in_a_row(&self) -> u32 {
         self.failures.load(Relaxed)
-    }
-
-    /// The time of the last failure, on the clock of the process.
-    pub fn failed_at(&self) -> MonotonicMs {
-        MonotonicMs::new(self.failed_at_ms.load(Relaxed))
     }
 
     /// Notes that the server has replied, which resets its count of consecutive failures.
@@ -327,7 +319,6 @@ impl PoolHealth {
         if !server.is_live() {
             return false;
         }
-        server.failed_at_ms.store(now.ticks(), Relaxed);
         // A pool that never ejects counts too, because the status shows the number.
         let failures = server.failures.fetch_add(1, SeqCst).saturating_add(1);
         if !self.auto_eject || failures < self.failure_limit {
