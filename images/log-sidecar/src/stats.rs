@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use management::Latency;
+use management::outcomes::Outcomes;
 use tailing::tail::{Incident, Lag};
 
 use pauses::Pauses;
@@ -21,6 +22,8 @@ pub(crate) struct Counters {
     /// Bytes of objects.
     pub(crate) stored: AtomicU64,
     pub(crate) upload_latency: Latency,
+    /// Saved objects and failed attempts.
+    pub(crate) attempts: Outcomes,
 }
 
 /// The state after the last look at files.
@@ -56,6 +59,7 @@ impl Counters {
         self.bytes.fetch_add(bytes, Relaxed);
         self.stored.fetch_add(stored_bytes, Relaxed);
         self.upload_latency.observe(duration);
+        self.attempts.succeed();
     }
 }
 

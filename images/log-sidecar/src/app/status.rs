@@ -38,9 +38,15 @@ const DELETED_WHILE_CLOSED: Loss = Loss::warning(
 pub(super) fn describe(tailer: &Tailer, facts: &mut Facts) {
     let snapshot = tailer.snapshot.lock().clone();
     let store = tailer.config.store.url();
+    // Uploads are retried, so a failure matters only until the next success.
+    let level = tailer
+        .counters
+        .attempts
+        .assess()
+        .map_or(Level::Trouble, |problem| problem.level);
     match snapshot.store_failure() {
         Some(reason) => facts.report(
-            Level::Trouble,
+            level,
             "store",
             &format!("{store} fails: {reason}"),
             REPAIR_STORE,

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Instant;
 
+use management::outcomes::Setback;
 use tailing::object::Encoder;
 use tailing::period::Timestamps;
 use tailing::save::{Outcome, Saver};
@@ -12,6 +13,7 @@ use tailing::store::Failure;
 use tailing::store::pause::Pause;
 use tracing::{info, warn};
 
+use super::status::REPAIR_STORE;
 use super::tailer::Tailer;
 use crate::config::DateFrom;
 use crate::cpu_priority;
@@ -128,6 +130,9 @@ impl Tailer {
     /// Waits before a retry. Returns `false` when the process exits.
     pub(super) fn wait_for_store(&self, attempt: u32, failure: &Failure) -> bool {
         let reason = failure.to_string();
+        self.counters
+            .attempts
+            .record(Setback::Failed, "failed", &reason, REPAIR_STORE);
         self.snapshot.lock().store_error = Some(reason.clone());
         if self.upload_failures.lock().is_new(&reason) {
             warn!(reason = %failure, "uploading to the store failed; trying again. No line is lost while its log file exists");
