@@ -144,6 +144,17 @@ impl State {
             let error = self.context.handle.state_error();
             if error != earlier_error {
                 self.refusals.lock().at_start = error;
+            } else if origin == Origin::Restore
+                && self
+                    .context
+                    .shared
+                    .save_dir
+                    .as_deref()
+                    .is_some_and(kept::has_only_refused)
+            {
+                self.refusals.lock().at_start.get_or_insert_with(|| {
+                    "was refused at an earlier start, and nothing was saved since".to_owned()
+                });
             }
         }
         let is_restored = !self.was_interrupted.load(Ordering::Relaxed);

@@ -198,6 +198,22 @@ const FAULTS: &[Fault<Container>] = &[
         },
     },
     Fault {
+        name: "an earlier process has refused the state",
+        stops_job: false,
+        finding: "was refused at an earlier start",
+        inject: |it| {
+            it.init.ctl("state save");
+            let file = it.dir.path().join("state/container-init.state");
+            fs::rename(&file, file.with_extension("state.refused")).unwrap();
+            it.restart_with("no-restore");
+        },
+        repair: |it| {
+            it.remove("no-restore");
+            it.init.until_status("/readyz", 200);
+            it.init.ctl("state save");
+        },
+    },
+    Fault {
         name: "the saved state is damaged",
         stops_job: false,
         finding: "was refused at the start",

@@ -9,6 +9,11 @@ const STATE: &str = "container-init.state";
 /// The names of unread states begin with this, and end with a number that grows.
 const UNREAD: &str = "container-init.state.unread.";
 
+/// Whether an earlier start has refused the state in `dir`, and nothing was saved since.
+pub(super) fn has_only_refused(dir: &Path) -> bool {
+    !dir.join(STATE).exists() && dir.join(format!("{STATE}.refused")).exists()
+}
+
 /// Copies a state that a save is about to replace.
 pub(super) fn keep_previous(file: &Path) -> Result<()> {
     let mut copy = file.with_extension("state.kept");
