@@ -35,9 +35,13 @@ impl FileSettings {
     /// # Errors
     /// The field is neither a scalar nor a list of scalars, or [`Field::exact_text`] refuses a value.
     pub fn insert(&mut self, name: &str, field: &Field<'_>) -> Result<(), ConfigError> {
-        let text = |field: &Field<'_>| match &field.node().value {
-            Value::Scalar { .. } => field.exact_text(),
-            _ => Err(field.invalid_value("a value or a list of values")),
+        let text = |item: &Field<'_>| match &item.node().value {
+            Value::Scalar { .. } => item.exact_text(),
+            _ => {
+                let suggestion = nearest(name, self.sections.iter().map(String::as_str));
+                let wrong = if suggestion.is_empty() { item } else { field };
+                Err(wrong.invalid_value(format!("a value or a list of values{suggestion}")))
+            }
         };
         let values = match &field.node().value {
             _ if field.node().is_null() => return Ok(()),
@@ -98,13 +102,7 @@ pub fn yaml_settings(
         if sections.contains(&key.text.as_str()) {
             continue;
         }
-        settings.insert(&key.text, &field).map_err(|error| {
-            let suggestion = nearest(&key.text, sections.iter().copied());
-            match suggestion.as_str() {
-                "" => error,
-                _ => field.invalid_value(format!("a value or a list of values{suggestion}")),
-            }
-        })?;
+        settings.insert(&key.text, &field)?;
     }
     Ok(settings)
 }

@@ -39,6 +39,10 @@ pub fn read_settings(path: &Path) -> Result<FileSettings, ConfigError> {
 fn settings(top: &Field<'_>) -> Result<FileSettings, ConfigError> {
     let mut settings = FileSettings {
         path: top.file().to_owned(),
+        sections: key_names::<FileKeys>()
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         ..FileSettings::default()
     };
     for (key, field) in top.entries()? {
