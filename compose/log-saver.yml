@@ -64,10 +64,7 @@ services:
     mem_limit: 1g
     cpus: 1.0
     healthcheck:
-      # The public image has wget. Its replacement from Debian packages has bash.
-      test:
-        - CMD-SHELL
-        - wget -q -O /dev/null http://127.0.0.1:8333/status || bash -c 'exec 3<>/dev/tcp/127.0.0.1/8333'
+      test: [CMD, wget, -q, -O, /dev/null, "http://127.0.0.1:8333/status"]
       interval: 5s
       timeout: 5s
       retries: 30

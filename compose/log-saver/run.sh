@@ -2,7 +2,7 @@
 # renamed, and nginx is signalled to reopen its log.
 nginx -e /tmp/start.log -c /etc/web/nginx.conf -g 'daemon off;' &
 server=$!
-trap 'kill -QUIT "$server"; wait "$server"; exit 0' TERM INT
+trap 'kill -QUIT "$server"; wait "$server"; exit 0' TERM INT QUIT
 while kill -0 "$server"; do
     sleep 3 &
     wait $!

@@ -1,8 +1,8 @@
 //! Provides the third-party images that the recipes use, such as Redis and Python.
 //!
 //! They are pulled from a registry. If none can be reached, stand-ins are built from Debian packages.
-//! Stand-ins that are built together are one root file system under several names, which is faster to build than
-//! one for each. The recipes name the command of every container, so no image needs an entry point.
+//! Stand-ins that are built together share one root file system, which is faster to build than one for each.
+//! A Dockerfile then gives each the settings of its public image.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -12,11 +12,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use e2e::docker::{docker, has_image};
-use e2e::main_containers::{MainContainer, SUITE};
+use e2e::main_containers::{DOCKERFILES, MainContainer, SUITE};
 
-use crate::process::{command, shown};
+use crate::process::{command, run_quietly, shown};
 use crate::setup;
 
+/// The image with the shared root file system.
+const BASE: &str = "stand-in/base";
 /// How long to wait for the first response of a registry. The download may take longer.
 const REGISTRY_WITHIN: Duration = Duration::from_secs(8);
 
@@ -76,10 +78,18 @@ fn stop(child: &mut Child) {
 
 fn build(containers: &[MainContainer]) -> Result<()> {
     setup::for_stand_ins()?;
-    let base = containers[0].stand_in();
-    import_main_containers(&base, containers)?;
+    import_main_containers(BASE, containers)?;
     for container in containers {
-        docker(&["tag", &base, &container.stand_in()])?;
+        let mut build = command(
+            "docker",
+            &["build", "--force-rm", "--tag", &container.stand_in()],
+        );
+        build.arg(format!(
+            "--file={DOCKERFILES}/{}.Dockerfile",
+            container.name
+        ));
+        build.arg(format!("--build-arg=BASE={BASE}"));
+        run_quietly(build.arg(DOCKERFILES))?;
         println!(
             "third-party images: {} stands in for {}",
             container.stand_in(),

@@ -1,12 +1,17 @@
 //! The images of other projects that the recipes use, and their replacements where they cannot be
 //! pulled.
 
+use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
 use crate::docker::has_image;
 
 /// Debian release from which the replacements are built.
 pub const SUITE: &str = "bookworm";
+
+/// Directory with a Dockerfile for each replacement, which gives it the user, entry point, volumes, stop signal and
+/// configuration of the public image.
+pub const DOCKERFILES: &str = "tests/e2e/stand-ins";
 
 /// An image of another project. The recipes name it by a variable, whose default is the public
 /// image.
@@ -59,7 +64,7 @@ pub const ALL: [MainContainer; 7] = [
         variable: "PROMETHEUS_IMAGE",
         public: "prom/prometheus:v3.14.0",
         name: "prometheus",
-        packages: &["prometheus"],
+        packages: &["prometheus", "busybox"],
         program: None,
     },
     PYTHON,
@@ -74,7 +79,7 @@ pub const ALL: [MainContainer; 7] = [
         variable: "SEAWEEDFS_IMAGE",
         public: "chrislusf/seaweedfs:3.97",
         name: "seaweedfs",
-        packages: &[],
+        packages: &["busybox"],
         program: Some((testing::seaweed::PACKAGE, "weed")),
     },
 ];
@@ -102,15 +107,23 @@ fn ask_for_variables() -> Vec<(&'static str, String)> {
     variables
 }
 
-/// The tag of all replacements. They share one file system, so the tag changes with the packages of
-/// any of them.
+/// The tag of all replacements. They share one file system, so the tag changes with the packages or
+/// the files of any of them.
 fn edition() -> String {
     let packages = ALL
         .iter()
         .flat_map(|it| it.packages.iter().copied().chain(it.program.map(|it| it.0)));
+    let entries = std::fs::read_dir(crate::root().join(DOCKERFILES))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let files: BTreeSet<Vec<u8>> = entries
+        .filter_map(|entry| std::fs::read(entry.path()).ok())
+        .collect();
     // FNV-1a. The hash of the standard library may change with the compiler.
     let hash = packages
         .flat_map(|it| it.bytes())
+        .chain(files.into_iter().flatten())
         .fold(0x811c_9dc5_u32, |hash, byte| {
             (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
         });

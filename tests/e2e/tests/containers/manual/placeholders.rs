@@ -25,8 +25,6 @@ CMD ["gunicorn", "--bind", ":8000", "shop"]"#;
 const SEARCH_SERVER: &str = r#"
 RUN echo '{"hits":[{"score":5}]}' > /search.json
 CMD ["python3", "-m", "http.server"]"#;
-/// The stand-in has no command.
-const REDIS: &str = r#"CMD ["redis-server", "--protected-mode", "no"]"#;
 
 /// The names of images in the manual, each with the image that the tests use for it.
 pub(super) fn images() -> Result<Vec<(&'static str, String)>> {
@@ -39,9 +37,9 @@ pub(super) fn images() -> Result<Vec<(&'static str, String)>> {
     Ok(vec![
         ("my-app", build(&python, DJANGO)?),
         ("my-search-server", build(&python, SEARCH_SERVER)?),
-        ("redis:7.2", build(&redis, REDIS)?),
+        ("redis:7.2", redis.clone()),
         ("debian:12-slim", redis.clone()),
-        ("alpine:3.20", build(&redis, REDIS)?),
+        ("alpine:3.20", redis),
         ("my-commands", python.clone()),
         ("python:3.12-slim", python),
     ])

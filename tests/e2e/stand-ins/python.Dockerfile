@@ -1,0 +1,4 @@
+ARG BASE
+FROM ${BASE}
+ENV LANG=C.UTF-8
+CMD ["python3"]
