@@ -90,8 +90,6 @@ pub(crate) fn docker_build(image: &str, name: &str) -> Command {
     let mut build = command("docker", &["build", "--file", &file, "--tag", name]);
     build
         .arg(format!("--build-arg=VERSION={}", env!("CARGO_PKG_VERSION")))
-        .arg(format!("--build-arg=REVISION={}", revision()))
-        // Every engine has the legacy builder. It prints a deprecation notice on each run.
-        .env("DOCKER_BUILDKIT", "0");
+        .arg(format!("--build-arg=REVISION={}", revision()));
     build
 }
