@@ -24,8 +24,8 @@ use self::contents::Contents;
 use self::crates::{Build, Crate};
 use self::libraries::Libraries;
 use crate::process::{
-    cargo, cargo_home, chosen_images, command, commit_time, revision, run as run_command,
-    run_quietly,
+    all_images, cargo, cargo_home, chosen_images, command, commit_time, revision,
+    run as run_command, run_quietly,
 };
 use crate::release::target::Target;
 
@@ -42,8 +42,8 @@ pub(crate) const TEST: &str = "test";
 pub(crate) struct Args {
     /// Images to build. Without a name, all are built.
     images: Vec<String>,
-    /// `dist` for releases and measurements, `dev` for fast builds, or `test` for the binaries that
-    /// the tests run.
+    /// `dist` for releases and measurements, `quick` for local images, `dev` for unoptimised binaries, or `test` for
+    /// those that the tests run.
     #[arg(long, default_value = "dist")]
     profile: String,
 }
@@ -80,7 +80,7 @@ pub(crate) fn build_for(
 ) -> Result<BTreeSet<String>> {
     compile(images, profile, target)?;
 
-    let build = Build::of(images, target)?;
+    let build = Build::of(&packages(images, profile)?, target)?;
     let libraries = Libraries::of(target)?;
     let dir = dir(target);
     fs::create_dir_all(&dir)
@@ -121,6 +121,16 @@ pub(crate) fn binaries(images: &[String], profile: &str) -> Result<PathBuf> {
     Ok(built(profile, &target.triple()))
 }
 
+/// The images whose features cargo combines. Optimised builds take all, so that the build of one image can reuse the
+/// dependencies of another.
+fn packages(images: &[String], profile: &str) -> Result<Vec<String>> {
+    if [DEV, TEST].contains(&profile) {
+        Ok(images.to_vec())
+    } else {
+        all_images()
+    }
+}
+
 fn compile(images: &[String], profile: &str, target: &Target) -> Result<()> {
     let mut command = match profile {
         // Building the tests also builds the binaries, with the same features as a test run.
@@ -151,12 +161,14 @@ fn compile(images: &[String], profile: &str, target: &Target) -> Result<()> {
         let time = commit_time().unwrap_or_default();
         command.env("SOURCE_DATE_EPOCH", time.to_string());
     }
-    for image in images {
-        command.args(["--package", image]);
+    for image in packages(images, profile)? {
+        command.args(["--package", &image]);
     }
     if profile == DEV {
         // With xtask's features, the crates that it shares with the images are already built.
         command.args(["--package", "xtask"]);
+    }
+    if profile != TEST {
         command.args(images.iter().map(|image| format!("--bin={image}")));
     }
     run_command(&mut command)

@@ -38,8 +38,15 @@ fn dockerfiles_are_alike_but_for_the_name() {
         .find(|it| it.starts_with("ARG RUST_IMAGE="))
         .expect("a Rust image in Dockerfile.build");
 
+    // Equal instructions give a layer that all builds share.
+    let smallest = read("Dockerfile.container-init");
+    let shared =
+        &smallest[smallest.find("FROM ${RUST_IMAGE}").unwrap()..smallest.rfind("RUN ").unwrap()];
+    assert!(shared.contains("RUN "));
+
     for image in images() {
         let text = read(&format!("Dockerfile.{image}"));
+        assert!(text.contains(shared), "Dockerfile.{image} lacks:\n{shared}");
         assert!(text.starts_with("# HOW TO USE THIS CONTAINER\n"), "{image}");
         let health = format!("CMD [\"/{image}\", \"healthcheck\"]");
         for line in [
