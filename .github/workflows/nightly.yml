@@ -4,8 +4,6 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
-  # The `release` workflow calls this one for the tagged commit.
-  workflow_call:
 
 permissions:
   contents: read

@@ -1,4 +1,4 @@
-# Builds and publishes a release when a tag such as v0.1.0 is pushed. Nothing is pushed before CI, the nightly tests
+# Builds and publishes a release when a tag such as v0.1.0 is pushed. Nothing is pushed before CI, `gate`, `compat`
 # and a dry run have passed, and the tag must match the version in Cargo.toml. To try it locally without publishing,
 # run: cargo xtask release --dry-run
 name: release
@@ -12,11 +12,41 @@ permissions:
   contents: read
 
 jobs:
-  gate:
+  check:
     uses: ./.github/workflows/check.yml
 
-  soak:
-    uses: ./.github/workflows/nightly.yml
+  images:
+    runs-on: ubuntu-24.04
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        working-directory: images
+        run: echo "names=$(jq -cn '$ARGS.positional' --args -- *)" >> "$GITHUB_OUTPUT"
+
+  gate:
+    needs: images
+    strategy:
+      fail-fast: false
+      matrix:
+        image: ${{ fromJSON(needs.images.outputs.names) }}
+        task: [gate, compat]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    env:
+      IMAGE: ${{ matrix.image }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # `compat` builds released commits.
+          fetch-depth: 0
+      - uses: ./.github/actions/prepare
+        with:
+          cache: ${{ matrix.task }}
+      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask ${{ matrix.task }} "$IMAGE"
+      - name: Let the cache read what root has built
+        run: sudo chown -R "$USER" target ~/.cargo
 
   dry-run:
     runs-on: ubuntu-24.04
@@ -39,7 +69,7 @@ jobs:
 
   publish:
     if: github.event_name == 'push'
-    needs: [gate, soak, dry-run]
+    needs: [check, gate, dry-run]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:

@@ -54,7 +54,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     };
     nextest.arguments.extend(args.only.clone());
     let may_fail: Vec<&str> = exceptions.keys().map(String::as_str).collect();
-    let report = nextest.run_allowing(&mut steps, &may_fail);
+    let report = nextest.run_step(&mut steps, "tests", &may_fail);
 
     if args.only.is_none() && images.iter().any(|image| image == ELECTOR) {
         test_upgrade(&mut steps, &release);

@@ -94,6 +94,12 @@ pub(crate) fn tests_of(selected: &[String]) -> Result<(Nextest, Vec<String>)> {
     Ok((nextest(filters), images))
 }
 
+/// Like [`tests_of`], but container-init gets all tests, so that those of several images belong to some image.
+pub(crate) fn tests_counted_for(images: &[String]) -> Result<(Nextest, Vec<String>)> {
+    let has_all = images.iter().any(|image| image == "container-init");
+    tests_of(if has_all { &[] } else { images })
+}
+
 /// The tests in containers, with further arguments of nextest.
 pub(crate) fn nextest(further: Vec<String>) -> Nextest {
     let mut arguments = ["--package", "e2e", "--test", "containers"]

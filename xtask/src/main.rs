@@ -16,6 +16,7 @@ mod docs;
 mod end_to_end;
 mod first_example;
 mod fresh;
+mod gate;
 mod generated;
 mod images;
 mod kubernetes;
@@ -85,6 +86,8 @@ enum Task {
     Compat(compat::Args),
     /// Run the README's commands and `test` in a minimal container of Debian 13.
     Fresh,
+    /// Run the further tests that a release must pass, with fixed seeds and the shipped binaries.
+    Gate(gate::Args),
     /// Run the long tests that `ci` leaves out, with many seeds and under load.
     Soak(soak::Args),
     /// Benchmark an image against the tool that it replaces, and write docs/benchmarks.md.
@@ -125,6 +128,7 @@ fn main() -> ExitCode {
         Task::Ci(args) => ci::run(&args),
         Task::Compat(args) => compat::run(&args),
         Task::Fresh => fresh::run(),
+        Task::Gate(args) => gate::run(&args),
         Task::Soak(args) => soak::run(&args),
         Task::Bench { arguments } => bench(&arguments).map(done),
         Task::NewImage(args) => new_image::run(&args).map(done),

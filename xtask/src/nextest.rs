@@ -47,18 +47,23 @@ impl Nextest {
 
     /// Runs the tests after [`Nextest::build`]. Returns the report, unless no test has run.
     pub(crate) fn run_built(&self, steps: &mut Steps) -> Option<Report> {
-        self.run_allowing(steps, &[])
+        self.run_step(steps, "tests", &[])
     }
 
-    /// Like [`Nextest::run_built`], but the tests with these [names](Report::failed) may fail.
-    pub(crate) fn run_allowing(&self, steps: &mut Steps, may_fail: &[&str]) -> Option<Report> {
+    /// Like [`Nextest::run_built`], with a name for the step. The tests with these [names](Report::failed) may fail.
+    pub(crate) fn run_step(
+        &self,
+        steps: &mut Steps,
+        name: &str,
+        may_fail: &[&str],
+    ) -> Option<Report> {
         let path = self
             .workspace
             .join(format!("target/nextest/{}/junit.xml", self.profile));
         // The report of an earlier run must not be taken for that of this one. There may be none.
         let _ = std::fs::remove_file(&path);
         let mut report = None;
-        steps.run("tests", || {
+        steps.run(name, || {
             let mut command = self.command();
             println!("$ {}", shown(&command));
             let (is_success, leftovers) = leftovers::run_and_clean_up(&mut command)?;

@@ -16,6 +16,14 @@ pub(crate) struct Selection {
 impl Selection {
     /// Arguments of cargo that choose the crates of these images; none if no image was named.
     pub(crate) fn packages(&self) -> Vec<String> {
+        self.package_names()
+            .iter()
+            .map(|name| format!("--package={name}"))
+            .collect()
+    }
+
+    /// The selected images and their own crates.
+    pub(crate) fn package_names(&self) -> Vec<String> {
         let mut packages = self.images.clone();
         for image in &self.images {
             let crates = e2e::root().join("images").join(image).join("crates");
@@ -24,9 +32,6 @@ impl Selection {
             packages.extend(entries.map(|entry| entry.file_name().display().to_string()));
         }
         packages
-            .iter()
-            .map(|name| format!("--package={name}"))
-            .collect()
     }
 }
 

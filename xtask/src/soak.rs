@@ -7,6 +7,7 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 
 use anyhow::Result;
 
+use crate::gate::OF_ANY_BUILD;
 use crate::nextest::Nextest;
 use crate::process::{cargo, chosen_images, command, run as run_command};
 use crate::steps::Steps;
@@ -23,8 +24,6 @@ struct Run {
     cargo: &'static str,
 }
 
-/// The integration tests that run the binaries in `TEST_BINARIES`.
-const OF_ANY_BUILD: &str = "--filterset=test(/^(behaviour|management|offered|released)::/)";
 /// The script that boots a virtual machine and tests binaries in it.
 const VIRTUAL_MACHINE: &str = "tests/vm/run.sh";
 
@@ -33,7 +32,7 @@ const RUNS: [Run; 22] = [
         image: "ambassador-proxy",
         repetitions: 3,
         amount: SEEDS,
-        cargo: "test --release -p routing --lib simulation",
+        cargo: "test --release -p routing --lib simulat",
     },
     Run {
         image: "ambassador-proxy",
@@ -61,8 +60,8 @@ const RUNS: [Run; 22] = [
     },
     Run {
         image: "log-sidecar",
-        repetitions: 3,
-        amount: SEEDS,
+        repetitions: 1,
+        amount: ("TEST_SEEDS", "10000"),
         cargo: "test --release -p tailing --lib simulation",
     },
     Run {
@@ -203,7 +202,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
 
     // The tests of all images together count for container-init.
     let tests_all = images.iter().any(|image| image == "container-init");
-    let (in_containers, needed) = end_to_end::tests_of(if tests_all { &[] } else { &images })?;
+    let (in_containers, needed) = end_to_end::tests_counted_for(&images)?;
     if steps
         .run("shipped images", || {
             crate::images::build(&needed, dist::DIST)
@@ -247,9 +246,14 @@ fn test_manual(steps: &mut Steps) {
 
 /// Tests the binaries in `dist/` on loopback, and on Debian's kernel with cgroup v2.
 fn test_shipped_binaries(steps: &mut Steps, images: &[String]) {
-    let mut arguments = ["--test=it", "--ignore-default-filter", OF_ANY_BUILD]
-        .map(String::from)
-        .to_vec();
+    let mut arguments = [
+        "--test=it",
+        "--ignore-default-filter",
+        "--filterset",
+        OF_ANY_BUILD,
+    ]
+    .map(String::from)
+    .to_vec();
     arguments.extend(images.iter().map(|image| format!("--package={image}")));
     let mut on_loopback = Nextest::new("default", arguments);
     on_loopback.variables = vec![

@@ -13,7 +13,7 @@ use crate::setup;
 use crate::steps::{Steps, concurrently};
 
 /// Arguments of cargo for all tests without containers. A macro cannot be linked statically, and has no tests.
-const ALL_TARGETS: [&str; 8] = [
+pub(crate) const ALL_TARGETS: [&str; 8] = [
     "--workspace",
     "--exclude=bench",
     "--exclude=*-fuzz",
@@ -30,7 +30,7 @@ const NOT_BUILT: &str = "binary(=it) | package(/^(e2e|xtask|config-docs|resource
 pub(crate) struct Args {
     #[command(flatten)]
     selection: Selection,
-    /// Run only the slow tests, which otherwise run with --image and in `soak`.
+    /// Run only the slow tests, which otherwise run with --image, in `gate` and in `soak`.
     #[arg(long)]
     slow: bool,
     /// Run only the rules for the whole repository, such as those for documents and manifests.
