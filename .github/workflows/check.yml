@@ -19,7 +19,7 @@ jobs:
         include:
           - {cache: test, run: cargo test && cargo xtask test --remaining}
           - {cache: lint, run: cargo xtask lint}
-          - {cache: containers, run: cargo xtask e2e && cargo xtask kubernetes --short}
+          - {cache: containers, run: cargo xtask e2e && cargo xtask kubernetes --short --require-node}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:

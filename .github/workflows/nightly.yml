@@ -56,6 +56,6 @@ jobs:
       - uses: ./.github/actions/prepare
         with:
           cache: containers
-      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask kubernetes
+      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask kubernetes --require-node
       - name: Let the cache read what root has built
         run: sudo chown -R "$USER" target ~/.cargo

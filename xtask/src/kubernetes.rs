@@ -14,6 +14,9 @@ pub(crate) struct Args {
     /// Run only the tests that CI runs, with the images that `cargo xtask e2e` has built.
     #[arg(long, conflicts_with = "filters")]
     short: bool,
+    /// Fail if no node can run on this machine, instead of skipping the tests.
+    #[arg(long)]
+    require_node: bool,
     /// Run only the tests whose names contain one of these strings.
     filters: Vec<String>,
 }
@@ -38,7 +41,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     }
 
     let start_error = node.err();
-    let is_success = steps.finish();
+    let is_success = steps.finish() && !(args.require_node && start_error.is_some());
     if let Some(error) = start_error {
         println!("This machine cannot run a Kubernetes node: {error:#}");
     }

@@ -109,7 +109,7 @@ exec "$DIR/bin/inside" "$TOOLS/bin/kubectl" --kubeconfig "$DIR/kubeconfig" --cac
 END
     cat >"$DIR/bin/on-node" <<END
 #!/bin/sh
-exec nsenter --target "\$(cat "$DIR/pid")" --net --mount --pid --uts --ipc --cgroup "\$@"
+exec "$HERE/delegate.sh" "$(first_cgroup)" nsenter --target "\$(cat "$DIR/pid")" --net --mount --pid --uts --ipc --cgroup "\$@"
 END
     chmod +x "$DIR"/bin/*
 }

@@ -10,6 +10,8 @@ create_cgroups() {
         options=${options#,}
         [ "$type" = cgroup ] || options=
         own=$(awk -F : -v want="$options" '$2 == want { print $3 }' /proc/self/cgroup)
+        # With only cgroup v2, the caller's cgroup has processes, so its children get no controllers.
+        [ "$point" != /sys/fs/cgroup ] || own=
         directory=$point${own%/}/$name
         mkdir -p "$directory"
         if [ "$options" = cpuset ]; then
@@ -18,6 +20,11 @@ create_cgroups() {
         fi
         echo "$type ${options:-rw} $point $directory"
     done >"$DIR/cgroups"
+}
+
+# With cgroup v2, this is the only cgroup of the node.
+first_cgroup() {
+    awk 'NR == 1 { print $4 }' "$DIR/cgroups"
 }
 
 remove_cgroups() {
@@ -33,7 +40,8 @@ enter() {
     while read -r _ _ _ directory; do
         echo $$ >"$directory/cgroup.procs"
     done <"$DIR/cgroups"
-    exec unshare --net --mount --pid --ipc --uts --cgroup --fork --kill-child --propagation private "$SELF" node "$DIR"
+    exec unshare --cgroup "$HERE/delegate.sh" "$(first_cgroup)" \
+        unshare --net --mount --pid --ipc --uts --fork --kill-child --propagation private "$SELF" node "$DIR"
 }
 
 # start NAME COMMAND...

@@ -63,8 +63,8 @@ do_enter() {
         fi
         echo $$ >"$point/$NAME/cgroup.procs"
     done <"$DIR/cgroups"
-    exec unshare --net --mount --pid --ipc --uts --cgroup --fork --kill-child --propagation private \
-        "$SELF" node "$DIR" "$NUMBER"
+    exec unshare --cgroup "${SELF%/*}/delegate.sh" "/sys/fs/cgroup/$NAME" \
+        unshare --net --mount --pid --ipc --uts --fork --kill-child --propagation private "$SELF" node "$DIR" "$NUMBER"
 }
 
 # The first process of the new node.
