@@ -12,6 +12,9 @@ use crate::child;
 /// Printed after each example, to know which output belongs to which one.
 const END_OF_EXAMPLE: &str = "--- end of the example ---";
 
+/// Marks a page that `tests/e2e/tests/containers/manual.rs` runs in containers.
+const AFTER_QUICKSTART: &str = "continue from [the quickstart]";
+
 /// One `sh` block of a page.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Example {
@@ -78,7 +81,10 @@ pub fn examples(program: &str) -> Vec<Example> {
     let image = Path::new(program).file_name().unwrap().to_str().unwrap();
     let mut examples = Vec::new();
     for page in pages(image) {
-        examples.extend(parse(&page, &read(&page)));
+        let text = read(&page);
+        if !text.contains(AFTER_QUICKSTART) {
+            examples.extend(parse(&page, &text));
+        }
     }
     assert!(!examples.is_empty(), "the manual of {image} has no example");
     examples

@@ -8,9 +8,7 @@ use testing::readme::{examples, run_in_one_shell};
 use crate::support::{Authority, PROGRAM, run};
 
 /// Ports in the manual, which other programs on this machine may use as well.
-const PORTS: [&str; 9] = [
-    "6379", "6380", "7001", "7002", "7003", "7004", "9621", "9622", "22222",
-];
+const PORTS: [&str; 6] = ["6379", "7001", "7002", "9621", "9622", "22222"];
 
 /// Runs before the first example. The variables name the default ports, so that they can be replaced by free ones. The
 /// processes of the examples end with the test, also when a command has failed, and no loop waits for ever.

@@ -27,15 +27,12 @@ const HEALTHY_WITHIN: Duration = Duration::from_secs(90);
 /// Pause between two checks. Each check starts a process, and many containers are checked at once.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Files that the commands mount, by their names in the READMEs. The recipes have most of them.
-const FILES: [(&str, &str); 10] = [
-    ("admin-token", "tests/e2e/admin-token"),
+const FILES: [(&str, &str); 7] = [
     ("elector", "tests/e2e/elector"),
     ("log-sidecar", "compose/log-saver"),
     ("mapping.yml", "compose/metrics/mapping.yml"),
-    ("pipeline.yml", "compose/workqueue/pipeline.yml"),
     ("proxy", "compose/sharded-cache"),
     ("queue", "compose/workqueue"),
-    ("routes.yml", "compose/scatter-gather/routes.yml"),
     ("rules.yml", "compose/metrics/rules.yml"),
     ("search", "compose/scatter-gather"),
 ];

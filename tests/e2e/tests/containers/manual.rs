@@ -105,7 +105,7 @@ fn ambassador_proxy_readme() -> Result<()> {
 
 #[test]
 fn ambassador_proxy_quickstart() -> Result<()> {
-    after("docs/ambassador-proxy/quickstart.md").map(drop)
+    Reader::new()?.follow_quickstart_and_guides("ambassador-proxy")
 }
 
 #[test]
@@ -132,7 +132,7 @@ print(urlopen(Request('http://elector:4040/becomeLeader', b'', headers)).read().
 
 #[test]
 fn leader_elector_quickstart() -> Result<()> {
-    after("docs/leader-elector/quickstart.md").map(drop)
+    Reader::new()?.follow_quickstart_and_guides("leader-elector")
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn log_sidecar_readme() -> Result<()> {
 
 #[test]
 fn log_sidecar_quickstart() -> Result<()> {
-    after("docs/log-sidecar/quickstart.md").map(drop)
+    Reader::new()?.follow_quickstart_and_guides("log-sidecar")
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn scatter_gather_readme() -> Result<()> {
 
 #[test]
 fn scatter_gather_quickstart() -> Result<()> {
-    after("docs/scatter-gather/quickstart.md").map(drop)
+    Reader::new()?.follow_quickstart_and_guides("scatter-gather")
 }
 
 #[test]

@@ -118,6 +118,16 @@ impl Reader {
             .context(page.to_owned())
     }
 
+    /// Follows an image's quickstart, with its how-to guides before the cleanup.
+    pub(super) fn follow_quickstart_and_guides(&self, image: &str) -> Result<()> {
+        let mut all = steps(&read(&format!("docs/{image}/quickstart.md")));
+        let cleanup = all.pop();
+        all.extend(steps(&read(&format!("docs/{image}/how-to.md"))));
+        all.iter()
+            .chain(&cleanup)
+            .try_for_each(|step| self.take(step))
+    }
+
     /// Saves the files of a page, and runs none of its commands.
     pub(super) fn save_files_of(&self, page: &str) -> Result<()> {
         let mut steps = steps(&read(page));
