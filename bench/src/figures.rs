@@ -145,7 +145,7 @@ impl Rounds {
         let mut text = median.trim_end().to_owned() + range;
         if !self.anonymous.is_empty() {
             let anonymous = Self::new(self.anonymous.clone()).median();
-            text += &format!(", {} anonymous", number(anonymous));
+            text += &format!(", of which {} private", number(anonymous));
         }
         text
     }
@@ -168,8 +168,11 @@ mod tests {
             );
         }
         let rounds = figures.rounds("idle");
-        assert_eq!(rounds.median_with("MB"), "7.00 MB, 1.50 anonymous");
-        assert_eq!(rounds.summary("MB"), "7.00 MB (6.00–8.00), 1.50 anonymous");
+        assert_eq!(rounds.median_with("MB"), "7.00 MB, of which 1.50 private");
+        assert_eq!(
+            rounds.summary("MB"),
+            "7.00 MB (6.00–8.00), of which 1.50 private"
+        );
     }
 
     #[test]

@@ -66,7 +66,7 @@ fn one_of_three_crons_runs() -> Result<()> {
     reader.save_files_of(GUIDE)?;
     reader.run(
         "sed 's/cron, -f/sleep, 10m/' cron.yml > compose.yml
-         openssl rand -hex 16 > token; chmod a+r token; docker compose up -d --scale cron=3",
+         mkdir api; openssl rand -hex 16 > api/token; chmod -R a+rX api; docker compose up -d --scale cron=3",
     )?;
     reader.wait_for(RUNNING, "1")?;
 
@@ -125,7 +125,7 @@ fn leader_elector_readme() -> Result<()> {
     let reader = after("images/leader-elector/README.md")?;
     let acquire = r#"COMPOSE_PROJECT_NAME=demo-2 docker compose exec -T app python3 -c "
 from urllib.request import Request, urlopen
-headers = {'Authorization': 'Bearer ' + open('/token').read().strip()}
+headers = {'Authorization': 'Bearer ' + open('/api/token').read().strip()}
 print(urlopen(Request('http://elector:4040/becomeLeader', b'', headers)).read().decode())""#;
     reader.wait_for(acquire, r#"{"leader":true,..."holder":"demo-2"..."#)
 }
