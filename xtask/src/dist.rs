@@ -1,6 +1,6 @@
 //! `dist`: builds a static binary for each image into the directory `dist/`.
 //!
-//! The binaries contain glibc; docs/design-decisions.md gives the reasons. `crates` and `libraries`
+//! The binaries contain glibc; docs/contributing/design-decisions.md gives the reasons. `crates` and `libraries`
 //! find what is in a binary. `auditable`, `materials` and `licences` describe that for scanners and for people, and
 //! `contents` lays out the files of an image.
 

@@ -2,7 +2,7 @@
 //!
 //! No code runs inside the observed process, so a mistake in this crate cannot crash it. The stack of a waiting
 //! thread is read through `/proc`, without the thread noticing. A running thread is stopped with `ptrace` while its
-//! stack is read. docs/design-decisions.md gives the reasons.
+//! stack is read. docs/contributing/design-decisions.md gives the reasons.
 
 mod dump;
 mod frame_pointer;

@@ -7,7 +7,7 @@
 //! each server and once to each client, so the requests of many clients travel together.
 //!
 //! The loop uses `mio` instead of a tokio runtime, because a runtime would choose the order of reads and writes
-//! itself (see `docs/design-decisions.md`). Each socket is registered once for reading and writing
+//! itself (see `docs/contributing/design-decisions.md`). Each socket is registered once for reading and writing
 //! (edge-triggered), so a turn needs no system calls except one wait, the reads and the writes.
 
 mod accept;

@@ -13,13 +13,13 @@ const PROSE: [&str; 11] = [
     "CONTRIBUTING.md",
     "SECURITY.md",
     "docs/README.md",
-    "docs/architecture.md",
-    "docs/design-decisions.md",
+    "docs/contributing/architecture.md",
+    "docs/contributing/design-decisions.md",
     "docs/glossary.md",
     "docs/operate/upgrade.md",
     "docs/pictures",
-    "docs/style.md",
-    "docs/testing.md",
+    "docs/contributing/style.md",
+    "docs/contributing/testing.md",
 ];
 
 #[derive(Default)]

@@ -76,7 +76,7 @@ fn an_image_keeps_its_slow_tests_beside_a_shared_change() {
 #[test]
 fn prose_and_later_commits_of_the_base_select_no_image() {
     for script in [
-        "edit docs/testing.md",
+        "edit docs/contributing/testing.md",
         "git checkout -q base; edit Cargo.lock; commit; git checkout -q -",
     ] {
         assert_eq!(commands_after(script), ["test --repository", "site"]);
