@@ -215,6 +215,13 @@ fn beside_old_and_unreadable_objects_every_line_is_saved_once() {
     play_seeds(SEEDS / 4, Some(Extra::OldArchive));
 }
 
+/// A power failure leaves only the header of a report. It is compressed together with the whole report before it.
+#[test]
+fn the_longest_copy_takes_over_a_deleted_log() {
+    let seed = 6_031_018;
+    play(seed, life_of(seed, None), None, false).unwrap();
+}
+
 fn life_of(seed: u64, extra: Option<Extra>) -> Life {
     let life = if seed.is_multiple_of(4) {
         LONG_LIFE

@@ -6,7 +6,9 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use self::Step::{Any, App, CrashAt, Nothing, Outage, PowerFailure, Rest, Restart, Save, Search};
+use self::Step::{
+    Any, App, CrashAt, Nothing, Outage, Poll, PowerFailure, Rest, Restart, Save, Search,
+};
 use super::judge;
 use super::process::{self, Action, Process, Start};
 use super::world::Change::{
@@ -49,6 +51,8 @@ enum Step {
     Any,
     Nothing,
     Search,
+    /// The process checks its known files, and finds no new one.
+    Poll,
     /// The process works until the present lines are saved.
     Save,
     /// The process works until its logs are sealed for being idle.
@@ -133,6 +137,10 @@ fn follow(world: &World, process: &mut Process<'_>, steps: &[Step]) {
             Search => {
                 world.pass_time();
                 process.act(Action::Search);
+            }
+            Poll => {
+                world.pass_time();
+                process.act(Action::Poll);
             }
             Save => work(world, process, SAVE_TURNS, true),
             Rest => work(world, process, LONG_TURNS, true),
@@ -410,6 +418,42 @@ fn a_copy_never_waits_for_a_file_that_needs_its_descriptor() {
         Search,
         App(Truncate),
         App(Write),
+        Any,
+    ]);
+}
+
+#[test]
+fn a_new_file_with_the_same_header_does_not_hide_the_loss_of_an_unsaved_one() {
+    let world = World::scripted(true, true);
+    process::run(&world, START, |process| {
+        follow(
+            &world,
+            process,
+            &[
+                App(RotateReport),
+                Search,
+                Search,
+                App(Change::ReplaceReport),
+            ],
+        )
+    });
+    world.start_again(false);
+    process::run(&world, START, |process| process.drain(DRAIN_TURNS_MAX));
+    assert_eq!(world.record().counted_losses.len(), 1);
+}
+
+#[test]
+fn a_short_copy_takes_over_after_a_crash_that_follows_the_truncation() {
+    play(&[
+        App(Write),
+        Save,
+        App(Write),
+        App(CopyFile),
+        App(Truncate),
+        App(Write),
+        Poll,
+        Poll,
+        Restart,
         Any,
     ]);
 }

@@ -248,7 +248,9 @@ impl<D: Disk> Tail<D> {
             }
             if log.is_barely_known() {
                 let head = log.generation.head;
-                if head.end > 0 && head.is_in(file).unwrap_or(false) {
+                let may_continue = log.is_own_file(&stat)
+                    || slot_with_same_head.is_none() && log.may_have_moved_to(path, &stat);
+                if may_continue && head.end > 0 && head.is_in(file).unwrap_or(false) {
                     slot_with_same_head = Some(*slot);
                 }
                 continue;
@@ -292,7 +294,7 @@ impl<D: Disk> Tail<D> {
             Identity::ProbablyNew | Identity::Unknown if may_wait => return Identity::Unknown,
             _ => {}
         }
-        // A log that matches only by its first bytes has nothing saved, so a wrong match does no harm.
+        // A log that matches only by its first bytes has nothing saved, so the whole file is saved either way.
         slot_with_same_head.map_or(Identity::New, Identity::Continues)
     }
 
@@ -360,7 +362,7 @@ impl<D: Disk> Tail<D> {
             }
             State::Excluded | State::Succeeded => return None,
         };
-        if !is_replaced {
+        if !is_replaced || self.may_have_longer_copy(slot, log, size) {
             return Some(Identity::CopyOf(slot));
         }
 
@@ -368,6 +370,19 @@ impl<D: Disk> Tail<D> {
             Verdict::Yes => Identity::Continues(slot),
             _ => Identity::Unknown,
         })
+    }
+
+    /// Whether another open file may have more than `size` bytes of a deleted log. That file would be saved again if a
+    /// shorter copy took over.
+    fn may_have_longer_copy(&self, slot: Slot, log: &Log<D::File>, size: u64) -> bool {
+        let may_be_longer = |other: &UnidentifiedFile<D::File>| {
+            other.file.is_some() && (other.stat.unclear || other.stat.size > size)
+        };
+        matches!(log.state, State::Deleted(..))
+            && size < log.end()
+            && [Key::CopyOf(slot), Key::Unsaved(log.stream())]
+                .iter()
+                .any(|key| self.unidentified_with(key).any(may_be_longer))
     }
 
     /// Searches for the log of which this file is a copy, while the log's own file can still be read.

@@ -16,7 +16,7 @@ use timestamps::WallNs;
 use super::log::{Log, State};
 use super::names::{file_name, is_copy_name, is_rotated_name, numbered_original};
 use crate::disk::{File, Stat, Window, has_compressed_extension};
-use crate::generation::{Generation, unescaped};
+use crate::generation::{Cause, Generation, unescaped};
 use crate::prefix::Prefix;
 
 /// Minimum number of equal bytes that identifies a copy without other evidence. Fewer prove nothing, because
@@ -44,9 +44,7 @@ pub(super) enum Verdict {
 impl<F: File> Log<F> {
     /// Whether the file at `path` continues this log, whose own file is gone or has other content.
     pub(super) fn continues_in(&self, path: &Path, file: &F, stat: &Stat) -> Verdict {
-        // A file that is overwritten with the same lines has a new log.
-        let is_overwritten = matches!(self.state, State::Replaced(_));
-        let is_same_file = stat.inode.is_same_file(self.generation.inode) && !is_overwritten;
+        let is_same_file = self.is_own_file(stat);
         if !is_same_file && !self.may_have_moved_to(path, stat) {
             return Verdict::No;
         }
@@ -94,6 +92,11 @@ impl<F: File> Log<F> {
         } else {
             Verdict::Later
         }
+    }
+
+    /// Whether this is the log's own file. A file that is overwritten with the same lines has a new log.
+    pub(super) fn is_own_file(&self, stat: &Stat) -> bool {
+        stat.inode.is_same_file(self.generation.inode) && !matches!(self.state, State::Replaced(_))
     }
 
     /// Whether this log continues in a file that is known to be a copy. Lines that exist only in the old file
@@ -208,9 +211,11 @@ impl<F: File> Log<F> {
     /// Whether rotation may have put the content of this log, whose file is emptied or gone, into the file at `path`.
     pub(super) fn may_have_moved_to(&self, path: &Path, stat: &Stat) -> bool {
         // Without times of birth, an emptied file cannot be distinguished from a missing one after a restart.
-        let is_emptied = match self.state {
+        let is_emptied = match &self.state {
             State::Replaced(_) => true,
-            State::Missing(_) => self.generation.inode.born_at == WallNs::ZERO,
+            State::Missing(ended) => {
+                ended.cause == Cause::Overwritten || self.generation.inode.born_at == WallNs::ZERO
+            }
             _ => false,
         };
         let common = Stat {

@@ -40,7 +40,7 @@ pub(super) enum Key<'k> {
     LostPath(&'k [u8]),
     /// The inode number of the file that a log has lost.
     LostInode(u64),
-    /// Logs that may continue in a file of any name; see [`Log::is_barely_known`].
+    /// Logs of which only the first kilobyte is known; see [`Log::is_barely_known`].
     BarelyKnown(&'k str),
     /// Unidentified files with bytes that may have to be saved.
     Unsaved(&'k str),

@@ -30,6 +30,11 @@ impl<D: Disk> Tail<D> {
         };
         let succeeded_ids = referenced_ids(|generation| generation.follows.as_deref().copied());
         let replaced_ids = referenced_ids(|generation| generation.replaces.as_deref().copied());
+        let last_sequences: BTreeMap<_, _> = generations
+            .iter()
+            .map(|it| ((it.id.file, it.id.born_at), it.sequence))
+            .collect();
+
         for generation in generations {
             // The next log in the file may be in the stream that is configured now.
             let new_id = self
@@ -41,7 +46,18 @@ impl<D: Disk> Tail<D> {
                 self.journal.write(&Entry::Forgotten(generation.dir()));
                 continue;
             }
-            let Some(slot) = self.remember(generation, now) else {
+            // A later log in the same file is the record of a truncation.
+            let Inode {
+                number, born_at, ..
+            } = generation.inode;
+            let last_sequence = last_sequences.get(&(number, born_at));
+            let was_emptied = born_at > WallNs::ZERO && last_sequence > Some(&generation.sequence);
+            let cause = if was_emptied {
+                Cause::Overwritten
+            } else {
+                Cause::Gone
+            };
+            let Some(slot) = self.remember(generation, cause, now) else {
                 continue;
             };
             if is_in(&succeeded_ids)
@@ -54,7 +70,7 @@ impl<D: Disk> Tail<D> {
 
     /// Adds a log whose file a scan must find. Returns `None` if the log has neither content nor a time of
     /// birth to recognise the file by.
-    fn remember(&mut self, mut generation: Generation, now: Now) -> Option<Slot> {
+    fn remember(&mut self, mut generation: Generation, cause: Cause, now: Now) -> Option<Slot> {
         // Bytes that were seen and not saved may be gone after a power failure.
         let synced_window = match &generation.intent {
             Some(intent) => intent.tail,
@@ -85,7 +101,7 @@ impl<D: Disk> Tail<D> {
         let missing = State::Missing(Ended {
             since: now.monotonic,
             scans: self.scans.count(),
-            cause: Cause::Gone,
+            cause,
         });
         let destination = self.destination(&generation);
         self.repeats.add_saved(&generation);
@@ -145,7 +161,7 @@ impl<D: Disk> Tail<D> {
         adopted.sort_by_key(|(_, file)| matches!(file, Some((_, None))));
         for (generation, file) in adopted {
             let inode = generation.inode;
-            let Some(slot) = self.remember(generation, now) else {
+            let Some(slot) = self.remember(generation, Cause::Gone, now) else {
                 continue;
             };
             self.write(slot);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use timestamps::WallMs;
+use timestamps::WallNs;
 
 use crate::disk::{Inode, Stat, WINDOW_BYTES, Window};
 
@@ -96,11 +96,13 @@ impl SimInode {
     }
 
     pub(super) fn stat(&self) -> Stat {
+        // The end of the millisecond. A time before the birth would make a new file look like the result of `cp -p`.
+        let modified_at = WallNs::new(self.modified_ms * 1_000_000 + 999_999);
         Stat {
             inode: self.inode,
             size: (self.text.len() + self.padding) as u64,
-            modified_at: WallMs::new(self.modified_ms).convert(),
-            changed_at: WallMs::new(self.modified_ms).convert(),
+            modified_at,
+            changed_at: modified_at,
             links: self.links,
             unclear: false,
             is_compressed: self.is_compressed,

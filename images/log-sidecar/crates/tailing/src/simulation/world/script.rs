@@ -28,6 +28,7 @@ pub(in crate::simulation) enum Change {
     DeleteRotated,
     RewriteReport,
     RotateReport,
+    ReplaceReport,
 }
 
 /// When the process dies.
@@ -81,6 +82,7 @@ impl World {
             Change::CompressAgain => state.compress_again(),
             Change::DeleteRotated => state.delete_rotated(),
             Change::RewriteReport => state.change_report(ReportChange::Rewrite, true),
+            Change::ReplaceReport => state.change_report(ReportChange::Replace, true),
             Change::RotateReport => state.change_report(ReportChange::Rotate, true),
         }
     }
