@@ -2,8 +2,6 @@
 
 use std::fs;
 
-use testing::file_system::{self, Property};
-
 use crate::harness::Rig;
 
 const DESCRIPTORS: u32 = 96;
@@ -11,8 +9,6 @@ const FILES: usize = 150;
 
 #[test]
 fn more_files_than_descriptors_are_saved_through_rotation_and_restart() {
-    // Without birth times, a closed file is not found by its inode number.
-    file_system::require(Property::BirthTimes);
     // The pattern does not match rotated names, so closed files must be found by their inodes.
     let rig = Rig::new("cut: {age: 1s}").with_descriptors(DESCRIPTORS);
     let mut written = Vec::new();

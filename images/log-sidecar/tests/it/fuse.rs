@@ -6,11 +6,12 @@ use testing::{needs, skip};
 
 const OVERLAY: &str = "fuse-overlayfs -o lowerdir=lower,upperdir=upper,workdir=work mount";
 const BINDFS: &str = "bindfs upper mount";
-const ALL: [&str; 7] = [
+const ALL: [&str; 8] = [
     "rotation::",
     "rollers::logrotate::",
     "rollers::matrix::",
     "crashes::",
+    "descriptors::more_files",
     "layouts::",
     "reports::",
     "--skip=overwritten_with_the_same_lines",
