@@ -65,7 +65,9 @@ pub fn dump(pid: u32, may_stop: bool) -> Result<Vec<ThreadDump>, Error> {
             Ok(trace) => ThreadDump {
                 thread,
                 frames: trace.addresses.iter().map(|it| names[it].clone()).collect(),
-                partial: !trace.is_complete,
+                // With `panic = "abort"`, the compiler gives the C function `main` no unwind table.
+                partial: !trace.is_complete
+                    && trace.addresses.last().is_none_or(|it| names[it] != "main"),
                 error: None,
             },
             Err(error) => ThreadDump::without_stack(thread, error.to_string()),

@@ -81,7 +81,7 @@ pub fn profiles_under_load(subject: &Subject) {
             profile("seconds=0.02");
         }
         // The management thread is busy with the health checks.
-        let shows_it = |text: &str| text.contains("management::");
+        let shows_it = |text: &str| text.contains("operator_tools::");
         wait::until("a profile shows the busy thread", || {
             shows_it(&profile("seconds=0.2&format=folded").text())
         });
