@@ -22,19 +22,27 @@ const ON_STAGE: &str = "PICTURES_ON_STAGE";
 const PAGE_PORT: u16 = 9000;
 /// How long a scene runs before its screenshot is taken.
 const SCENE_DURATION: Duration = Duration::from_secs(30);
+/// The scene with several images.
+const POD: &str = "pod-status";
 const WIDTH: u32 = 1100;
 /// Space below the last element of a picture, in pixels.
 const MARGIN: u32 = 14;
 
-/// Rewrites `docs/pictures/IMAGE.png` for the chosen images.
+/// Rewrites `docs/pictures/IMAGE.png` for the chosen images, and without a choice also the picture of a pod.
 pub(crate) fn run(selection: &Selection) -> Result<()> {
-    let images = chosen_images(&selection.images)?;
     if env::var_os(ON_STAGE).is_some() {
-        return images.iter().try_for_each(|image| take_screenshot(image));
+        return selection
+            .images
+            .iter()
+            .try_for_each(|image| take_screenshot(image));
     }
 
+    let mut images = chosen_images(&selection.images)?;
     setup::for_tests()?;
     dist::build(&images, dist::TEST)?;
+    if selection.images.is_empty() {
+        images.push(POD.to_owned());
+    }
     images.iter().try_for_each(|image| run_on_stage(image))
 }
 
@@ -54,6 +62,7 @@ fn run_on_stage(image: &str) -> Result<()> {
 fn view_of(image: &str) -> (&'static str, &'static str) {
     match image {
         "scatter-gather" => ("/mgmt/v1/page", "#routes + .note"),
+        POD => ("/ui/pod.html", "#processes"),
         "workqueue-worker" => ("/", "#failures-section"),
         _ => ("/", ".overview"),
     }

@@ -55,7 +55,10 @@ pub(super) fn is_archived<F>(file: &Stat, log: &Log<F>) -> bool {
 /// Whether `archive` has the name and the time that compressing `original` would give it.
 pub(super) fn may_be_archive_of(original: &Found, archive: &Found) -> bool {
     let name = file_name(&archive.path);
-    archive.stat.modified_at >= original.stat.modified_at
+    // After `copytruncate`, logrotate gives the archive the time of the log, which is older than the copy.
+    let is_made_later = archive.path.with_extension("") == original.path
+        && archive.stat.changed_at >= original.stat.modified_at;
+    (is_made_later || archive.stat.modified_at >= original.stat.modified_at)
         && archive.path.parent() == original.path.parent()
         && has_compressed_extension(name)
         && is_rotated_name(file_name(&original.path), name)
@@ -94,4 +97,28 @@ pub(super) fn is_snapshot<F: File>(unidentified: &UnidentifiedFile<F>, log: &Log
 /// Whether a program has given the copy the time at which the original was really written.
 fn has_time_of(copy: &Stat, original: &Stat) -> bool {
     copy.modified_at == original.modified_at && copy.has_kept_time() && !original.has_kept_time()
+}
+
+#[test]
+fn an_archive_may_have_an_older_time_than_its_original_if_it_was_made_later() {
+    let found = |path: &str, modified_at, changed_at| Found {
+        path: path.into(),
+        stat: Stat {
+            modified_at: WallNs::new(modified_at),
+            changed_at: WallNs::new(changed_at),
+            ..Stat::default()
+        },
+        stream: "web".into(),
+        dir: "web".into(),
+    };
+    let copy = found("/logs/a.log.1", 20, 20);
+    assert!(may_be_archive_of(&copy, &found("/logs/a.log.1.gz", 10, 30)));
+    assert!(!may_be_archive_of(
+        &copy,
+        &found("/logs/a.log.1.gz", 10, 15)
+    ));
+    assert!(!may_be_archive_of(
+        &copy,
+        &found("/logs/a.log.2.gz", 10, 30)
+    ));
 }
