@@ -161,6 +161,17 @@ fn metrics_adapter_readme() -> Result<()> {
 }
 
 #[test]
+fn metrics_adapter_reads_the_inputs_of_its_guide() -> Result<()> {
+    let reader = Reader::new()?;
+    reader.save_files_of("docs/metrics-adapter/one-endpoint.md")?;
+    reader.run("docker compose up -d metrics")?;
+    reader.wait_for(
+        "curl -s localhost:9102/metrics | grep -c ^metrics_adapter_input_up",
+        "4",
+    )
+}
+
+#[test]
 fn metrics_adapter_quickstart() -> Result<()> {
     after("docs/metrics-adapter/quickstart.md").map(drop)
 }

@@ -37,7 +37,9 @@ pub(super) fn steps(page: &str) -> Vec<Step> {
                 output.extend(lines.map(str::to_owned));
             }
             ("yaml", _) => {
-                let path = introduction.rsplit('`').find(|span| span.ends_with(".yml"));
+                let path = introduction
+                    .rsplit('`')
+                    .find(|span| span.ends_with(".yml") || span.ends_with(".yaml"));
                 steps.push(Step::Save {
                     path: path
                         .expect("the line before a YAML block names its file")
