@@ -343,7 +343,11 @@ impl<D: Disk> Tail<D> {
 
     /// Searches for a log in these files. Returns whether it continues in one of them.
     fn search_in(&mut self, slot: Slot, neighbours: &[&Neighbour], now: Now) -> Verdict {
-        self.make_room(now);
+        // A file that cannot be opened would look like no match. Unidentified files may hold all descriptors while they
+        // wait for this log, so only open logs are waited for.
+        if !self.make_room(now) && self.logs.count(List::Open) > 0 {
+            return Verdict::Later;
+        }
         let mut best: Option<Candidate<D::File>> = None;
         let mut is_comparing = false;
         for neighbour in neighbours {
