@@ -679,7 +679,13 @@ impl<D: Disk> Tail<D> {
                 let is_over = self.is_over(slot, log, now);
                 // A drain cannot wait, so one complete search for a copy is enough.
                 let was_searched = self.scans.has_searched_since(ended.scans);
-                let is_hurried = self.draining.is_some() && was_searched && !log.only_marks_saved();
+                // Without birth times, a restart must compare the log's own file, which may outlast a search.
+                let own_file = self.unidentified_files.get(&generation.inode);
+                let is_compared = own_file.is_some_and(|file| file.unsaved() > 0);
+                let is_hurried = self.draining.is_some()
+                    && was_searched
+                    && !is_compared
+                    && !log.only_marks_saved();
                 let cause = ended.cause;
                 let missing_bytes = generation.seen.saturating_sub(generation.saved);
                 if !(is_over || phase == Phase::Open && is_hurried) {
