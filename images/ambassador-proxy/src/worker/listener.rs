@@ -67,7 +67,8 @@ pub(crate) fn bind(
                 Sharing::Exclusive
             };
             if sharing == Sharing::Shared && !pool.reuseport && address_use == AddressUse::New {
-                drop(bind_tcp(address, pool.backlog, Sharing::Exclusive)?);
+                // This socket must not listen, because closing it would reset an early client.
+                drop(reserve(address, Sharing::Exclusive)?);
             }
             (0..workers)
                 .map(|_| bind_tcp(address, pool.backlog, sharing))
@@ -76,12 +77,17 @@ pub(crate) fn bind(
     }
 }
 
-fn bind_tcp(address: SocketAddr, backlog: u32, sharing: Sharing) -> io::Result<Listener> {
+fn reserve(address: SocketAddr, sharing: Sharing) -> io::Result<socket2::Socket> {
     let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(sharing == Sharing::Shared)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
+    Ok(socket)
+}
+
+fn bind_tcp(address: SocketAddr, backlog: u32, sharing: Sharing) -> io::Result<Listener> {
+    let socket = reserve(address, sharing)?;
     socket.listen(i32::try_from(backlog).unwrap_or(i32::MAX))?;
     Ok(Listener::Tcp(TcpListener::from_std(socket.into())))
 }
@@ -145,4 +151,16 @@ impl Listener {
             Listener::Unix(listener) => Ok(Socket::Unix(listener.accept()?.0)),
         }
     }
+}
+
+#[test]
+fn the_check_of_a_port_takes_no_client_and_notices_another_proxy() {
+    let address = testing::free_address();
+    let check = reserve(address, Sharing::Exclusive).unwrap();
+    assert!(std::net::TcpStream::connect(address).is_err());
+    drop(check);
+
+    let _other = bind_tcp(address, 1, Sharing::Shared).unwrap();
+    let error = reserve(address, Sharing::Exclusive).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
 }
