@@ -62,7 +62,7 @@ fn run_on_stage(image: &str) -> Result<()> {
 fn view_of(image: &str) -> (&'static str, &'static str) {
     match image {
         "scatter-gather" => ("/mgmt/v1/page", "#routes + .note"),
-        POD => ("/ui/pod.html", "#processes"),
+        POD => ("/mgmt/v1/ui/pod.html", "#processes"),
         "workqueue-worker" => ("/", "#failures-section"),
         _ => ("/", ".overview"),
     }

@@ -8,8 +8,6 @@ cache:
   listen: 127.0.0.1:6379
   redis: true
   hash: murmur
-  auto_eject_hosts: true
-  server_retry_timeout: 60000
   servers: ["redis-0:6379:1", "redis-1:6379:1", "redis-2:6379:1"]
 END
 ambassador-proxy -c nutcracker.yml &
