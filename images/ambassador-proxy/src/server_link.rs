@@ -154,7 +154,7 @@ impl ServerLink {
         self.requests.assess()
     }
 
-    /// Whether more than one request shows that the server fails.
+    /// Whether a health check or a new connection has failed, and not only a request.
     pub(crate) fn is_confirmed_failing(&self) -> bool {
         self.failing
             .lock()

@@ -229,7 +229,12 @@ fn one_timeout_among_many_replies_is_a_warning_that_names_the_setting() {
 
     // Health checks still pass, because they write nothing.
     let mut admin = servers[0].client();
-    admin.query(&["CLIENT", "PAUSE", "60000", "WRITE"]);
+    if admin
+        .query(&["CLIENT", "PAUSE", "60000", "WRITE"])
+        .starts_with('-')
+    {
+        return testing::skip::because("it needs Redis 6.2 or later");
+    }
     client.send(&testing::cache::request(&["INCR", "a"]));
     assert!(!client.resp().is_ok_and(|reply| reply.starts_with(b":")));
     assert_eq!(service(&proxy)["level"], "warning");

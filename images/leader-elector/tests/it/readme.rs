@@ -1,6 +1,6 @@
 //! Runs the commands that the manual shows, and compares what they print.
 
-use testing::readme::{Example, examples, run_in_one_shell};
+use testing::readme::{Example, examples, examples_of_page, run_in_one_shell};
 use testing::wait::{came, until};
 use testing::{Child, child, free_address, free_ports, http};
 
@@ -17,7 +17,7 @@ fn run(example: &Example, replacements: &[(&str, String)]) -> anyhow::Result<()>
     example.run(BINARY, directory.path())
 }
 
-/// The examples of each page. A page either starts the binary itself, or needs a running sidecar.
+/// The examples of each page.
 fn pages() -> Vec<Vec<Example>> {
     examples(BINARY)
         .chunk_by(|one, next| one.page == next.page)
@@ -28,21 +28,23 @@ fn pages() -> Vec<Vec<Example>> {
 #[test]
 fn commands_for_one_sidecar() {
     let [api, probe, admin] = std::array::from_fn(|_| free_address());
-    let mut arguments = vec!["--backend=single".to_owned()];
+    let mut arguments = vec!["--backend=single".to_owned(), "--election=jobs".to_owned()];
     arguments.push(format!("--http={api}"));
     arguments.push(format!("--probe-addr={probe}"));
     arguments.push(format!("--admin-addr={admin}"));
     let _sidecar = Child::start(child::command(BINARY, &arguments));
     until("the sidecar responds", || http::get(api, "/readyz").is_ok());
 
-    for page in pages().iter().filter(|page| !starts_binary(page)) {
-        for example in page {
-            if !example.needs_container() && !operates_group(example) {
-                run(example, &[("localhost:4040", api.to_string())]).unwrap();
-            }
-        }
-        // A lease of this page has expired by the time a reader opens the next one.
-        let _ = http::post(api, "/resign", "");
+    for example in examples_of_page("docs/leader-elector/how-to.md") {
+        // This sidecar listens on loopback, so it needs no token.
+        run(
+            &example,
+            &[
+                ("localhost:4051", api.to_string()),
+                ("-H @auth", String::new()),
+            ],
+        )
+        .unwrap();
     }
 }
 

@@ -20,7 +20,6 @@ fn commands_of_the_manual_print_what_it_shows() {
         ("127.0.0.1:800", format!("127.0.0.1:{leaf}")),
         ("http.server 800", format!("http.server {leaf}")),
         ("localhost:8080", requests.clone()),
-        ("localhost:9662", admin.clone()),
     ];
     for example in &mut examples {
         example.replace(&replacements);
