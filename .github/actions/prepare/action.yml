@@ -10,6 +10,9 @@ runs:
     # A runner promises 14 GB, which the builds and the images exceed.
     - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup /opt/hostedtoolcache/CodeQL
       shell: bash
+    # The Kubernetes node needs this module, which newer versions of Docker do not load.
+    - run: sudo modprobe br_netfilter
+      shell: bash
     # Installs the toolchain that rust-toolchain.toml names.
     - run: rustup toolchain install
       shell: bash

@@ -61,6 +61,7 @@ check_before_start() {
         busybox cc conntrack containerd ctr ip iptables openssl redis-cli redis-server runc unshare; do
         command -v "$program" >/dev/null || fail "${program##*/} is missing; \`cargo xtask setup\` installs it or says how"
     done
+    [ -d /proc/sys/net/bridge ] || fail "a kernel module is missing; run \`modprobe br_netfilter\`"
     [ -z "$(ls -A "$DIR" 2>/dev/null)" ] || fail "$DIR is not empty; if it holds a cluster, run \`down\` first"
     case $DIR/ in /run/* | /var/lib/* | /var/log/*) fail "DIR must not be below /run, /var/lib or /var/log" ;; esac
 }
