@@ -65,12 +65,13 @@ impl Source {
         if options.is_open_metrics && text.trim_end().lines().next_back() != Some("# EOF") {
             return Err(InvalidPage::CutShort);
         }
-        let labels: Vec<_> = options
+        let mut labels: Vec<_> = options
             .labels
             .iter()
             .filter(|(_, value)| !value.is_empty())
             .map(|(name, value)| (name.clone(), escape(value)))
             .collect();
+        labels.sort_by(|one, other| one.0.cmp(&other.0));
         let options = Options {
             labels: &labels,
             ..options
@@ -259,13 +260,12 @@ impl<'a> Parser<'a> {
     }
 
     fn sample(&mut self, sample: &metrics_text::Sample<'a>) -> Result<(), SyntaxError> {
-        let name = match (
-            sample.name,
-            self.spelling.read(sample.labels, &mut self.pairs)?,
-        ) {
-            ("", Some(name)) => name,
-            (name, None) if !name.is_empty() => name,
-            _ => return Err(SyntaxError::Name),
+        let name = match sample.name {
+            "" => self
+                .spelling
+                .read(sample.labels, &mut self.pairs)?
+                .ok_or(SyntaxError::Name)?,
+            name => name,
         };
         if name != self.previous.0 {
             let spelled = self.spelling.metric(name);
@@ -274,21 +274,12 @@ impl<'a> Parser<'a> {
         }
         let (_, position, part) = self.previous;
         let r#type = self.source.families[position].r#type;
+        let bound = self.render_labels(sample, r#type, part)?;
         let details = self.details(
             sample,
             part == Part::Bucket || part == Part::Value && r#type == Type::Counter,
         )?;
-
-        let bound = self.take_bound(part);
-        labels::add(&mut self.pairs, self.options.labels);
-        let is_repeated = self
-            .pairs
-            .iter()
-            .any(|pair| Some(&*pair.0) == r#type.parts()[0].bound_label());
-        let fits = labels::render(&mut self.pairs, &mut self.rendered)
-            && r#type.parts().contains(&part)
-            && !is_repeated;
-        let Some((bound, written_bound)) = bound.filter(|_| fits) else {
+        let Some((bound, written_bound)) = bound.filter(|_| r#type.parts().contains(&part)) else {
             self.source.omitted += 1;
             return Ok(());
         };
@@ -304,6 +295,37 @@ impl<'a> Parser<'a> {
             details,
         });
         Ok(())
+    }
+
+    /// Writes the labels to `rendered`, and returns the bound. `None` if they do not fit the type, or repeat a name.
+    fn render_labels(
+        &mut self,
+        sample: &metrics_text::Sample<'a>,
+        r#type: Type,
+        part: Part,
+    ) -> Result<Option<(f64, Span)>, SyntaxError> {
+        let reserved = r#type.parts()[0].bound_label();
+        if part.bound_label().is_none()
+            && labels::render_sorted(
+                sample.labels,
+                self.options.labels,
+                reserved,
+                &mut self.rendered,
+            )
+            .is_some()
+        {
+            return Ok(Some((0.0, Span::default())));
+        }
+
+        let quoted_name = self.spelling.read(sample.labels, &mut self.pairs)?;
+        if quoted_name.is_some() && !sample.name.is_empty() {
+            return Err(SyntaxError::Name);
+        }
+        let bound = self.take_bound(part);
+        labels::add(&mut self.pairs, self.options.labels);
+        let fits = labels::render(&mut self.pairs, &mut self.rendered)
+            && self.pairs.iter().all(|pair| Some(&*pair.0) != reserved);
+        Ok(bound.filter(|_| fits))
     }
 
     /// Removes `le` or `quantile` from the labels. `None` if the part needs that label, and it is not a number.
