@@ -24,13 +24,16 @@ use self::contents::Contents;
 use self::crates::{Build, Crate};
 use self::libraries::Libraries;
 use crate::process::{
-    all_images, cargo, cargo_home, chosen_images, command, commit_time, revision,
-    run as run_command, run_quietly,
+    all_images, cargo, cargo_home, chosen_images, command, revision, run as run_command,
+    run_quietly,
 };
 use crate::release::target::Target;
 
 /// Variable that gives the binaries the commit of the build.
 const COMMIT: &str = "BUILD_GIT_COMMIT";
+/// The time that C sources such as mimalloc embed. Any constant makes builds reproducible. The commit's time would
+/// rebuild all C libraries and their dependents after each commit.
+const BUILD_TIME: &str = "1798839053";
 /// Profile of releases and measurements.
 pub(crate) const DIST: &str = "dist";
 /// Profile of the examples, and of xtask itself.
@@ -156,10 +159,7 @@ fn compile(images: &[String], profile: &str, target: &Target) -> Result<()> {
     }
     if profile == DIST {
         command.args(["--config", &without_paths(&triple)]);
-        // C compilers use this time wherever a source embeds the build time, as mimalloc does.
-        // A Rust image may lack Git.
-        let time = commit_time().unwrap_or_default();
-        command.env("SOURCE_DATE_EPOCH", time.to_string());
+        command.env("SOURCE_DATE_EPOCH", BUILD_TIME);
     }
     for image in packages(images, profile)? {
         command.args(["--package", &image]);
