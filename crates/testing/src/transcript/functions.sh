@@ -11,10 +11,10 @@ start() {
     eventually curl -sf "127.0.0.1:$((P + 1))/readyz"
 }
 
-# Stops the image that `start` has started, and waits for its end.
+# Stops the image that `start` has started, and waits for its last thread, which keeps the ports open.
 stop() {
     kill "$(cat image.pid)"
-    while [ -e "/proc/$(cat image.pid)/exe" ]; do sleep 0.05; done
+    while grep -qs '^State:.[^ZX]' /proc/"$(cat image.pid)"/task/*/status; do sleep 0.05; done
 }
 
 # Runs a command, discards its output, and prints its exit code.
