@@ -1,4 +1,4 @@
-//! Runs any program as PID 1 of a container, and gives it the management interface.
+//! Runs any program under an init process, and gives it the management interface.
 //!
 //! Read `config` first, then [`app`], then `supervisor`. The main thread runs the supervisor, which passes on signals,
 //! reaps children and stops the program. It needs no other thread, so the program is served even if the interface
@@ -32,7 +32,7 @@ pub const IMAGE: Image = Image {
     name: "container-init",
     version: env!("CARGO_PKG_VERSION"),
     pattern: "single-container management",
-    about: "Runs any program as PID 1 of a container, with health checks, metrics and graceful shutdown",
+    about: "An init process for any program, with health checks, metrics and graceful shutdown",
     probe_port: 9671,
     admin_port: 9672,
 };
