@@ -6,4 +6,7 @@ testing::released!(
     empty_state_in_7fc959d: "7fc959d/empty-state",
     saved_state_in_7fc959d: "7fc959d/saved-state",
     saved_after_exit_in_224771a: "224771a/saved-after-exit",
+    refused_state_in_88e3810: "88e3810/refused-state",
+    saved_state_in_88e3810: "88e3810/saved-state",
+    unread_states_in_88e3810: "88e3810/unread-states",
 );

@@ -18,4 +18,6 @@ testing::released!(
     named_group_killed_in_5078ef1: "5078ef1/named-group-killed",
     recovered_killed_in_5078ef1: "5078ef1/recovered-killed",
     batched_renewals_killed_in_5867c7e: "5867c7e/batched-renewals-killed",
+    exec_state_file_in_88e3810: "88e3810/exec-state-file",
+    single_killed_in_88e3810: "88e3810/single-killed",
 );

@@ -38,4 +38,7 @@ testing::released!(
     time_ranges_gzip_no_journal_in_5867c7e: "5867c7e/time-ranges-gzip-no-journal",
     time_ranges_killed_in_5867c7e: "5867c7e/time-ranges-killed",
     write_only_killed_in_5867c7e: "5867c7e/write-only-killed",
+    plain_killed_in_88e3810: "88e3810/plain-killed",
+    time_format_gzip_no_journal_in_88e3810: "88e3810/time-format-gzip-no-journal",
+    time_format_killed_in_88e3810: "88e3810/time-format-killed",
 );

@@ -5,4 +5,5 @@ testing::released!(
     downloaded_state_in_7fc959d: "7fc959d/downloaded-state",
     saved_state_in_7fc959d: "7fc959d/saved-state",
     saved_state_in_224771a: "224771a/saved-state",
+    saved_state_in_88e3810: "88e3810/saved-state",
 );

@@ -30,4 +30,10 @@ testing::released!(
     shapes_export_in_5867c7e: "5867c7e/shapes-export",
     shapes_killed_in_5867c7e: "5867c7e/shapes-killed",
     shapes_redis_killed_in_5867c7e: "5867c7e/shapes-redis-killed",
+    each_edited_inputs_in_88e3810: "88e3810/each-edited-inputs",
+    make_deps_and_voids_in_88e3810: "88e3810/make-deps-and-voids",
+    queue_killed_in_88e3810: "88e3810/queue-killed",
+    variants_export_in_88e3810: "88e3810/variants-export",
+    variants_killed_in_88e3810: "88e3810/variants-killed",
+    variants_redis_killed_in_88e3810: "88e3810/variants-redis-killed",
 );
