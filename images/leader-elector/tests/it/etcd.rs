@@ -287,7 +287,10 @@ fn a_waiting_candidate_survives_a_restart_of_etcd() {
 fn a_restored_backup_is_followed_and_tokens_still_grow() {
     run::<Store>(async |place| {
         let [a, b] = place.sidecars();
-        let mut watch = a.watch(&"e".into()).await.unwrap();
+        let mut watches = [
+            a.watch(&"e".into()).await.unwrap(),
+            b.watch(&"e".into()).await.unwrap(),
+        ];
         let old = take(&a, lease_request("e", "a", 1)).await.unwrap();
         place.server.kill();
         place.server.copy("data", "backup");
@@ -301,17 +304,22 @@ fn a_restored_backup_is_followed_and_tokens_still_grow() {
             resign(&b, "e", &newer).await.unwrap();
             newer = take(&b, lease_request("e", "b", session)).await.unwrap();
         }
-        watch
-            .wait_for(|view| view.lease.as_ref() == Some(&newer.lease))
-            .await
-            .unwrap();
+        for watch in &mut watches {
+            watch
+                .wait_for(|view| view.lease.as_ref() == Some(&newer.lease))
+                .await
+                .unwrap();
+        }
         place.server.kill();
         place.server.copy("backup", "data");
         place.server.revive().await;
-        watch
-            .wait_for(|view| view.lease.as_ref() == Some(&old.lease))
-            .await
-            .unwrap();
+        // If `b` read etcd only after the resignation, it would wait a whole TTL for the holder that has vanished.
+        for watch in &mut watches {
+            watch
+                .wait_for(|view| view.lease.as_ref() == Some(&old.lease))
+                .await
+                .unwrap();
+        }
         assert_eq!(a.rewinds(), 1);
         wait_until("it is resigned", async || {
             resign(&a, "e", &old).await.is_ok()

@@ -121,8 +121,12 @@ fn another_process_goes_on_when_the_first_one_is_killed() {
     wait::until("some files are done", || count(address, "done") > Some(5));
     first.kill();
 
-    // The request waits until the second process has taken over.
-    assert_eq!(submit(address, 40).status, 200);
+    // A request that is forwarded on a connection to the dead owner gets 503. Any other waits for the takeover, so the
+    // retries need no pause.
+    let status = (0..5)
+        .map(|_| submit(address, 40).status)
+        .find(|status| *status != 503);
+    assert_eq!(status, Some(200));
     second.logged(SERVES);
     wait::until("all files are done", || count(address, "done") == Some(41));
     let expected = "done=40 dead=0 cancelled=0 left=0".to_owned();
