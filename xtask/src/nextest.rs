@@ -76,6 +76,7 @@ impl Nextest {
                 "The time and the output of each test are in {}",
                 path.display()
             );
+            keep_failures(report)?;
             ensure!(
                 leftovers.is_empty(),
                 "tests have left processes behind, which were killed:\n{}",
@@ -105,4 +106,21 @@ impl Nextest {
             .envs(self.variables.clone());
         command
     }
+}
+
+/// Saves the output of the failed tests under a new name, because the next run replaces nextest's report.
+fn keep_failures(report: &Report) -> Result<()> {
+    let output = report.output_of_failures();
+    if output.is_empty() {
+        return Ok(());
+    }
+
+    let dir = e2e::root().join("target/failed-tests");
+    let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ");
+    let path = dir.join(format!("{time}.log"));
+    std::fs::create_dir_all(&dir)
+        .and_then(|()| std::fs::write(&path, output))
+        .with_context(|| format!("cannot write {}", path.display()))?;
+    println!("The output of the failures is kept in {}", path.display());
+    Ok(())
 }
