@@ -4,6 +4,14 @@
 
 mod checkout;
 mod exceptions;
+#[cfg(test)]
+#[expect(
+    unreachable_pub,
+    reason = "the released tests call it from other crates"
+)]
+mod longer_lists;
+mod patches;
+mod selection;
 
 use anyhow::Result;
 
@@ -13,7 +21,7 @@ use crate::process::chosen_images;
 use crate::steps::Steps;
 use crate::{dist, setup};
 
-const LAST_RELEASE: &str = "5867c7e4";
+const LAST_RELEASE: &str = "88e3810b";
 /// leader-elector can be upgraded from this commit too.
 const FIRST_RELEASE: &str = "e882618";
 const ELECTOR: &str = "leader-elector";

@@ -6,12 +6,13 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use super::{patches, selection};
 use crate::nextest::Nextest;
 use crate::process::{cargo, command, run as run_command};
 use crate::release::target::Target;
 
-/// The generated tables of the old manual cannot list today's flags.
-const WITHOUT_THE_MANUAL: &str = "--filterset=not test(/::readme_is_fresh$/)";
+/// Names the released tests that are repeated after a failure.
+const NEXTEST_CONFIG: &str = "xtask/src/compat/nextest.toml";
 
 pub(super) struct Checkout {
     pub(super) commit: &'static str,
@@ -68,6 +69,7 @@ impl Checkout {
 
     /// Builds the integration tests of these images, and makes them run the binaries in another directory.
     pub(super) fn tests_against(&self, images: &[String], binaries: &Path) -> Result<Nextest> {
+        patches::apply(self.commit, &self.source())?;
         let mut list = self.cargo(&[
             "nextest",
             "list",
@@ -88,9 +90,11 @@ impl Checkout {
         // New flags and keys are no break: the tests add them to their lists, and still fail for a missing one. The
         // additions of the previous run are undone first.
         self.extract(&["images/*/tests/offered/*.txt"], &self.dir)?;
+        let config = e2e::root().join(NEXTEST_CONFIG);
         let arguments = vec![
             format!("--binaries-metadata={}", tests.display()),
-            WITHOUT_THE_MANUAL.to_owned(),
+            format!("--tool-config-file=compat:{}", config.display()),
+            format!("--filterset={}", selection::filterset()),
         ];
         Ok(Nextest {
             workspace: self.source(),
