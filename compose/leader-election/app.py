@@ -91,13 +91,14 @@ class Lease:
 
     def __init__(self, grant: JsonObject) -> None:
         self.holder: str = grant["holder"]
-        self.session: str = grant["session"]
         self.token: int = grant["token"]
         self.over = False
         self.extend(grant)
 
     def extend(self, grant: JsonObject) -> None:
         """Takes over the new end of the lease after a renewal."""
+        # The latest response is the body of the next renewal or resignation.
+        self.grant = grant
         # The deadline is a time on this machine's clock, so it does not matter how long the response
         # was on its way.
         self.deadline_s: float = grant["deadline_boottime_ns"] / 1e9
@@ -169,9 +170,8 @@ class Application:
         """Renews the lease when it is time. Returns False when the lease is lost."""
         if boottime_s() < lease.renew_s:
             return True
-        body = {"session": lease.session, "token": lease.token}
         try:
-            status, grant = call(SIDECAR, "POST", f"{ELECTION}/renew", body)
+            status, grant = call(SIDECAR, "POST", f"{ELECTION}/renew", lease.grant)
         except (OSError, http.client.HTTPException, ValueError):
             # Without a renewal, the lease is still valid until its deadline.
             return True
@@ -248,8 +248,7 @@ class Application:
         """Gives the lease back, so that the next instance need not wait until it ends."""
         self.lease = None
         try:
-            body = {"session": lease.session, "token": lease.token}
-            call(SIDECAR, "POST", f"{ELECTION}/resign", body)
+            call(SIDECAR, "POST", f"{ELECTION}/resign", lease.grant)
         except (OSError, http.client.HTTPException, ValueError):
             # The lease ends by itself.
             pass

@@ -12,6 +12,7 @@ mod compat;
 mod connection_lease;
 mod events;
 mod handlers;
+mod misuse;
 #[cfg(test)]
 mod openapi;
 pub mod problem;
@@ -41,6 +42,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::call::Call;
+use self::misuse::Misuse;
 use self::problem::Problem;
 use self::route::Routed;
 use self::table::Access;
@@ -102,6 +104,7 @@ pub struct Api {
     agent: Arc<Agent>,
     config: ApiConfig,
     counters: Counters,
+    misuse: Arc<Misuse>,
     watchers: Arc<Semaphore>,
 }
 
@@ -131,6 +134,7 @@ impl Api {
             agent,
             config,
             counters: Counters::default(),
+            misuse: Arc::new(Misuse::new()),
             watchers,
         })
     }
@@ -244,8 +248,8 @@ pub fn parse_any(bytes: &[u8]) {
     if let Ok(body) = parse::<AcquireBody>(bytes) {
         let _ = body.candidacy("e".into(), Duration::from_secs(1));
     }
-    let _ = parse::<RenewBody>(bytes);
+    let _ = parse::<RenewBody>(bytes).map(|body| body.check("e"));
     let _ = parse::<RenewalsBody>(bytes).map(|body| body.check());
-    let _ = parse::<ResignBody>(bytes).map(|body| body.check());
+    let _ = parse::<ResignBody>(bytes).map(|body| body.check("e"));
     let _ = parse::<CheckBody>(bytes);
 }

@@ -107,8 +107,9 @@ pub enum Failure {
         reason: String,
     },
     /// Another session with the same name holds the lease.
-    #[error("a candidate with the same name, {}, leads the election in another session; candidates \
-             need different names", .0.holder)]
+    #[error("a candidate with the same name, {}, leads the election in another session; if that lease \
+             is yours, renew it, and otherwise queue with wait_ms; only processes that share a sidecar should \
+             share a name", .0.holder)]
     DuplicateId(Lease),
     /// The candidacy has ended. The value is the current lease.
     #[error(

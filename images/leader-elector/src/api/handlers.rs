@@ -18,6 +18,7 @@ use super::call::{Call, Scope};
 use super::compat::{self, Name, Names};
 use super::connection_lease::{ConnectionLease, Phase};
 use super::events::Source;
+use super::misuse::QUERY_IS_IGNORED;
 use super::problem::Problem;
 use super::request::{
     AcquireBody, BODY_BYTES_MAX, CheckBody, RENEWALS_BYTES_MAX, RenewBody, Renewal, RenewalsBody,
@@ -55,6 +56,11 @@ impl Api {
         match call {
             Call::Renew(scope) => self.renew(scope, body).await,
             Call::RenewAll => self.renew_all(body).await,
+            Call::Acquire(scope) if parts.uri.query().is_some() => {
+                self.misuse.note_query();
+                let result = self.acquire(scope, parts, body).await;
+                result.map_err(|problem| problem.with_advice(QUERY_IS_IGNORED))
+            }
             Call::Acquire(scope) => self.acquire(scope, parts, body).await,
             Call::Resign(scope) => self.resign(scope, body).await,
             Call::Check(election) => self.check(&election, body).await,
@@ -77,8 +83,9 @@ impl Api {
     async fn renew(&self, scope: Scope, body: Body) -> ApiResult {
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let mut await_resign = None;
-        let (election, session, token) = self.candidacy(scope, &bytes, |bytes| {
-            let body: RenewBody = parse(bytes)?;
+        let (election, session, token) = self.candidacy(scope, &bytes, |election| {
+            let body: RenewBody = parse(&bytes)?;
+            body.check(election)?;
             await_resign = body.await_resign;
             Ok((body.session.0, FencingToken(body.token)))
         })?;
@@ -132,7 +139,7 @@ impl Api {
         // An application that requests leadership was restarted, so the liveness check can pass again.
         self.agent.application_lives();
         if !wants_events(&parts.headers) {
-            let held_lease = self.agent.acquire(candidacy).await?;
+            let held_lease = self.misuse.track_acquire(&self.agent, candidacy).await?;
             match await_resign {
                 Some(true) => self.agent.await_resignation(&election, &held_lease)?,
                 Some(false) => self.agent.waive_resignation(&election, &held_lease),
@@ -173,12 +180,19 @@ impl Api {
         candidacy.wait = Duration::ZERO;
         candidacy.bound = true;
         let wait = wait.unwrap_or(WAIT_OPEN);
-        let phase = match self.agent.acquire(candidacy.clone()).await {
+        let phase = match self
+            .misuse
+            .track_acquire(&self.agent, candidacy.clone())
+            .await
+        {
             Ok(held_lease) => Phase::Elected(held_lease),
             Err(failure) if failure.is_held_by_other() && !wait.is_zero() => {
                 candidacy.wait = wait;
                 let agent = Arc::clone(&self.agent);
-                Phase::Waiting(Box::pin(async move { agent.acquire(candidacy).await }))
+                let misuse = Arc::clone(&self.misuse);
+                Phase::Waiting(Box::pin(async move {
+                    misuse.track_acquire(&agent, candidacy).await
+                }))
             }
             Err(failure) => return Err(failure.into()),
         };
@@ -190,9 +204,9 @@ impl Api {
     async fn resign(&self, scope: Scope, body: Body) -> ApiResult {
         let bytes = body::read(body, BODY_BYTES_MAX).await?;
         let mut successor = None;
-        let (election, session, token) = self.candidacy(scope, &bytes, |bytes| {
-            let body: ResignBody = parse(bytes)?;
-            body.check()?;
+        let (election, session, token) = self.candidacy(scope, &bytes, |election| {
+            let body: ResignBody = parse(&bytes)?;
+            body.check(election)?;
             successor = body.successor.map(Arc::from);
             Ok((body.session.0, FencingToken(body.token)))
         })?;
@@ -345,27 +359,28 @@ impl Api {
     }
 
     /// The candidacy that a body names. The calls without an election in their path may omit it, and
-    /// mean the lease of this sidecar.
+    /// mean the lease of this sidecar. `read` parses the body, and gets the name of the election.
     fn candidacy(
         &self,
         scope: Scope,
         bytes: &Bytes,
-        read: impl FnOnce(&[u8]) -> Result<(Session, FencingToken), Problem>,
+        read: impl FnOnce(&str) -> Result<(Session, FencingToken), Problem>,
     ) -> Result<(Arc<str>, Session, FencingToken), Problem> {
         let names_no_election = scope == Scope::Plain;
         let election = self.election(scope);
         if names_no_election && bytes.is_empty() {
             if let Some(HeldLease { lease, .. }) = self.agent.held_lease(&election) {
+                self.misuse.note_empty_body(&election, lease.session);
                 return Ok((election, lease.session, lease.token));
             }
             return match self.agent.awaited_session(&election) {
                 Some(session) if self.agent.config().await_resign => {
                     Ok((election, session, FencingToken::UNSET))
                 }
-                _ => Err(Problem::not_holder(None)),
+                _ => Err(Problem::no_lease_here()),
             };
         }
-        let (session, token) = read(bytes)?;
+        let (session, token) = read(&election)?;
         Ok((election, session, token))
     }
 }

@@ -113,6 +113,13 @@ impl Problem {
         Self::new(StatusCode::CONFLICT, "not_holder", message).with_leader(leader)
     }
 
+    /// The error for an empty body at a sidecar that holds no lease.
+    pub(super) fn no_lease_here() -> Self {
+        let message = "the body is empty, and this sidecar holds no lease: it has ended, or the sidecar has \
+                       restarted; to keep a lease through restarts, send the last successful response as the body";
+        Self::new(StatusCode::CONFLICT, "not_holder", message)
+    }
+
     pub(super) fn stale(leader: Option<&Lease>, highest: FencingToken) -> Self {
         let message = "the token does not belong to the current lease, so its sender does not lead";
         let problem = Self::new(StatusCode::CONFLICT, "stale", message).with_leader(leader);
@@ -129,6 +136,10 @@ impl Problem {
         let status = StatusCode::SERVICE_UNAVAILABLE;
         let problem = Self::new(status, "not_renewed", failure.to_string());
         problem.with(|shape| shape.valid_for_ms = Some(millis(remaining)))
+    }
+
+    pub(super) fn with_advice(self, advice: &str) -> Self {
+        self.with(|shape| shape.message = format!("{}; {advice}", shape.message).into())
     }
 
     pub(super) fn retry_after(self, after: Duration) -> Self {

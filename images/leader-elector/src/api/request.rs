@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_leases::FencingToken;
 use raft_leases::election::{METADATA_BYTES_MAX, REQUEST_ID_BYTES_MAX};
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -49,33 +49,70 @@ pub struct AcquireBody {
     pub await_resign: Option<bool>,
 }
 
-/// The body of `renew`.
-#[derive(Clone, Copy, Debug, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct RenewBody {
-    /// The session of the candidacy.
-    pub session: SessionText,
-    /// The token of the lease. 0 stands for any token of the session.
-    pub token: u64,
-    /// Whether a pause, a drain or a shutdown of the sidecar keeps the lease until the application
-    /// has resigned or its deadline has passed. The default is `--await-resign`.
-    pub await_resign: Option<bool>,
+/// Defines a body that accepts all members of [`super::response::Held`], so that a client can send that response back.
+/// `serde(flatten)` cannot do this, because it does not support `deny_unknown_fields`.
+macro_rules! lease_body {
+    ($(#[$doc:meta])* $name:ident { $($fields:tt)* }) => {
+        $(#[$doc])*
+        #[derive(Debug, Deserialize)]
+        #[cfg_attr(test, derive(schemars::JsonSchema))]
+        #[serde(deny_unknown_fields)]
+        pub struct $name {
+            /// The session of the candidacy.
+            pub session: SessionText,
+            /// The token of the lease. 0 stands for any token of the session.
+            pub token: u64,
+            $($fields)*
+            leader: Option<Echoed>,
+            ttl_ms: Option<Echoed>,
+            #[serde(rename = "holder")]
+            _holder: Option<Echoed>,
+            #[serde(rename = "valid_for_ms")]
+            _valid_for_ms: Option<Echoed>,
+            #[serde(rename = "deadline_boottime_ns")]
+            _deadline_boottime_ns: Option<Echoed>,
+            #[serde(rename = "renew_after_ms")]
+            _renew_after_ms: Option<Echoed>,
+        }
+
+        impl $name {
+            /// Refuses a `ttl_ms` that is not part of a response, because its sender expects it to have an effect.
+            fn check_ttl(&self) -> Result<(), Problem> {
+                if self.ttl_ms.is_some() && self.leader.is_none() {
+                    return Err(Problem::invalid(
+                        "only acquire can set ttl_ms; leave it out, or send the last successful response unchanged",
+                    ));
+                }
+                Ok(())
+            }
+        }
+    };
 }
 
-/// One of several renewals.
+/// A member of the last response, which is accepted and ignored.
 #[derive(Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct Renewal {
-    /// Name of the election.
-    #[serde(deserialize_with = "shared")]
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub election: Arc<str>,
-    /// The session of the candidacy.
-    pub session: SessionText,
-    /// The token of the lease. 0 stands for any token of the session.
-    pub token: u64,
+struct Echoed(#[cfg_attr(test, schemars(with = "Value"))] IgnoredAny);
+
+lease_body! {
+    /// The body of `renew`: the last successful response, or its `session` and `token`.
+    RenewBody {
+        /// Name of the election, which must be that of the endpoint.
+        election: Option<Box<str>>,
+        /// Whether a pause, a drain or a shutdown of the sidecar keeps the lease until the application
+        /// has resigned or its deadline has passed. The default is `--await-resign`.
+        pub await_resign: Option<bool>,
+    }
+}
+
+lease_body! {
+    /// One of several renewals: the last successful response, or its `election`, `session` and `token`.
+    Renewal {
+        /// Name of the election.
+        #[serde(deserialize_with = "shared")]
+        #[cfg_attr(test, schemars(with = "String"))]
+        pub election: Arc<str>,
+    }
 }
 
 /// The body of `POST /v1/renew`.
@@ -87,17 +124,14 @@ pub struct RenewalsBody {
     pub renewals: Vec<Renewal>,
 }
 
-/// The body of `resign`.
-#[derive(Debug, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct ResignBody {
-    /// The session of the candidacy.
-    pub session: SessionText,
-    /// The token of the lease. 0 stands for any token of the session.
-    pub token: u64,
-    /// The waiting candidate that gets the lease.
-    pub successor: Option<Box<str>>,
+lease_body! {
+    /// The body of `resign`: the last successful response, or its `session` and `token`.
+    ResignBody {
+        /// Name of the election, which must be that of the endpoint.
+        election: Option<Box<str>>,
+        /// The waiting candidate that gets the lease.
+        pub successor: Option<Box<str>>,
+    }
 }
 
 /// The body of `check`.
@@ -109,7 +143,7 @@ pub struct CheckBody {
     pub token: u64,
 }
 
-// === impl AcquireBody, Renewal, ResignBody ===
+// === impl AcquireBody, RenewBody, Renewal, ResignBody ===
 
 impl AcquireBody {
     /// Returns the candidacy, and how long to wait if the client has set `wait_ms`.
@@ -173,6 +207,17 @@ impl AcquireBody {
     }
 }
 
+impl RenewBody {
+    /// Checks the body of a request to the endpoint of this election.
+    ///
+    /// # Errors
+    /// The body names another election, or tries to set the time to live.
+    pub fn check(&self, election: &str) -> Result<(), Problem> {
+        check_election(self.election.as_deref(), election)?;
+        self.check_ttl()
+    }
+}
+
 impl Renewal {
     /// The lease that is to be renewed.
     #[must_use]
@@ -199,16 +244,18 @@ impl RenewalsBody {
         if !self.renewals.iter().all(|it| is_name(&it.election)) {
             return Err(Problem::bad_election());
         }
-        Ok(())
+        self.renewals.iter().try_for_each(Renewal::check_ttl)
     }
 }
 
 impl ResignBody {
-    /// Checks the name of the successor.
+    /// Checks the body of a request to the endpoint of this election.
     ///
     /// # Errors
-    /// The name is invalid.
-    pub fn check(&self) -> Result<(), Problem> {
+    /// The body names another election or an invalid successor, or tries to set the time to live.
+    pub fn check(&self, election: &str) -> Result<(), Problem> {
+        check_election(self.election.as_deref(), election)?;
+        self.check_ttl()?;
         check_holder(self.successor.as_deref())
     }
 }
@@ -216,6 +263,16 @@ impl ResignBody {
 /// Whether a text can be the id of a request.
 fn is_request_id(id: &str) -> bool {
     (1..=REQUEST_ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+fn check_election(in_body: Option<&str>, of_endpoint: &str) -> Result<(), Problem> {
+    match in_body {
+        Some(name) if name != of_endpoint => Err(Problem::invalid(format!(
+            "the body is a lease of the election {name:?}, but this endpoint is for {of_endpoint:?}; use the \
+             endpoint of that election under /v1/elections/"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn check_holder(holder: Option<&str>) -> Result<(), Problem> {

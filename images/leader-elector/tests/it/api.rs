@@ -1,5 +1,6 @@
 //! Tests of all calls and of their error codes.
 
+mod lease_body;
 mod others;
 
 use std::time::Duration;

@@ -9,6 +9,7 @@ mod await_resign;
 mod behaviour;
 mod bound;
 mod certificates;
+mod clients;
 mod compat;
 mod config;
 mod conformance;
