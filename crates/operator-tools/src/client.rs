@@ -91,7 +91,19 @@ impl Ctl<'_> {
     /// # Errors
     /// The process cannot be reached, or refuses the request.
     pub async fn delete(&self, path: &str) -> Result<(), Failure> {
-        let request = self.client.request(Method::DELETE, path);
+        self.send_empty(Method::DELETE, path).await
+    }
+
+    /// Sends `POST` without a body, and ignores the body of the response.
+    ///
+    /// # Errors
+    /// The process cannot be reached, or refuses the request.
+    pub async fn post_empty(&self, path: &str) -> Result<(), Failure> {
+        self.send_empty(Method::POST, path).await
+    }
+
+    async fn send_empty(&self, method: Method, path: &str) -> Result<(), Failure> {
+        let request = self.client.request(method, path);
         self.client
             .send(request.timeout(REQUEST_TIMEOUT))
             .await
