@@ -66,6 +66,8 @@ pub struct MemberStatus {
     pub leads: bool,
     /// Whether the member has responded recently.
     pub reachable: bool,
+    /// Whether the member is connected but does not respond, like a frozen process.
+    pub silent: bool,
 }
 
 /// State of the group, for operators.

@@ -6,6 +6,7 @@
 mod bootstrap;
 mod fence;
 mod pods;
+mod responses;
 mod shared;
 mod silence;
 
@@ -20,7 +21,8 @@ use management::Heartbeat;
 use parking_lot::Mutex;
 use raft_leases::bootstrap::{Bootstrap, Fence, Hello, Identity};
 use raft_leases::election::{Command, Outcome};
-use raft_leases::replica::{Completed, Options, Replica, StepResults};
+use raft_leases::recovery::Recovery;
+use raft_leases::replica::{Completed, Options, Replica, Status, StepResults};
 use raft_leases::store::Store;
 use raft_leases::wire::{Frame, Join, RequestNumber};
 use raft_leases::{Boottime, MemberId};
@@ -28,6 +30,7 @@ use tokio::sync::oneshot;
 
 pub use bootstrap::{identity, random};
 pub use raft_leases::bootstrap::KnownPeers;
+use responses::Responses;
 pub use shared::{Phase, Shared};
 
 /// Maximum number of waiting inputs. Further frames are dropped, as a network may do, and further
@@ -136,6 +139,8 @@ pub struct Driver {
     sent_hello: Hello,
     bootstrap: Bootstrap,
     fence: Fence,
+    recovery: Recovery,
+    responses: Responses,
     /// `None` until this member belongs to a group.
     replica: Option<Replica>,
     /// The connected members.
@@ -220,12 +225,14 @@ impl Driver {
             shared,
             store,
             peers,
+            responses: Responses::new(&options),
             options,
             identity,
             sent_hello: hello.clone(),
             hello,
             bootstrap: Bootstrap::new(bootstrap_delay),
             fence: Fence::new(fencing_delay),
+            recovery: Recovery::default(),
             replica: None,
             known: KnownPeers::default(),
             met_members: BTreeSet::new(),
@@ -289,6 +296,13 @@ impl Driver {
         };
         match input {
             Input::Frame { from, frame } => {
+                self.responses.note_frame(now, from);
+                if !self
+                    .recovery
+                    .accepts(now, from, &frame, &self.known, replica)
+                {
+                    return Ok(());
+                }
                 if from == replica.leader() {
                     self.shared.set_contact(now);
                 }
@@ -458,8 +472,19 @@ impl Driver {
         }
         self.update_fence(now, &status);
         self.follow_pods(&status);
+        self.publish_silent_members(now, &status);
         self.send_hello();
         self.shared.set_status(status);
+    }
+
+    fn publish_silent_members(&mut self, now: Boottime, status: &Status) {
+        let silent = self.responses.silent(now, status, &self.known);
+        self.hello.log.get_or_insert_default().silent = if status.leads {
+            silent.clone()
+        } else {
+            Vec::new()
+        };
+        self.shared.set_silent(silent);
     }
 
     /// Sends the hello to the other members, if it has changed.

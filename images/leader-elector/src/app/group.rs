@@ -63,6 +63,7 @@ impl Group {
             expected: raft.expect,
             group: identity.group.clone(),
             pod: raft.follows_pods.then(PodState::default),
+            log: None,
             fencing: Some(FencingState {
                 group_name: raft.group_name.clone(),
                 ..FencingState::default()

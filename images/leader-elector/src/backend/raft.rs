@@ -294,8 +294,6 @@ impl Backend for Raft {
 
     fn cluster(&self) -> ClusterStatus {
         let status = self.shared.status();
-        let mut reachable = self.shared.reachable();
-        reachable.push(self.shared.id());
         let members = status.members.iter().map(|(&id, member)| MemberStatus {
             name: member.name.to_string(),
             id: format!("{:016x}", id.0),
@@ -305,7 +303,8 @@ impl Backend for Raft {
                 (false, _) => "learner",
             },
             leads: status.leader == id,
-            reachable: reachable.contains(&id),
+            reachable: self.shared.is_reachable(id),
+            silent: self.shared.is_silent(id),
         });
         ClusterStatus {
             backend: "raft",

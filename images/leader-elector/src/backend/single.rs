@@ -228,6 +228,7 @@ impl Backend for Single {
             role: "voter",
             leads: true,
             reachable: true,
+            silent: false,
         };
         ClusterStatus {
             backend: "single",

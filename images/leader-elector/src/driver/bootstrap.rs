@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use raft_leases::bootstrap::{Decision, Identity};
+use raft_leases::recovery::Recovery;
 use raft_leases::replica::Replica;
 use raft_leases::store::Store;
 use raft_leases::{Boottime, MemberId, token_base};
@@ -100,7 +101,6 @@ impl Driver {
             return Ok(());
         };
         self.hello.group = Some(group.clone());
-        self.send_hello();
         // A previous group may have been bootstrapped after the start of this process.
         self.options.token_base = token_base();
         let saved_state = self
@@ -108,7 +108,14 @@ impl Driver {
             .load()
             .context("loading the state of the group from the data directory failed")?;
         let now = Boottime::now();
-        let replica = Replica::new(self.options.clone(), &group, saved_state, now)?;
+        let mut replica = Replica::new(self.options.clone(), &group, saved_state, now)?;
+        // The generation must be known before the first frame arrives.
+        self.recovery = Recovery::default();
+        let status = replica.status();
+        self.recovery
+            .update(now, &mut self.hello, &self.known, &status, &mut replica);
+        self.send_hello();
+
         self.shared.publish_table(replica.table());
         self.shared.set_group(&group);
         self.replica = Some(replica);
@@ -117,7 +124,7 @@ impl Driver {
 
     /// Starts again as the only member of the group, with the state of this member.
     pub(super) fn go_on_alone(&mut self) -> anyhow::Result<()> {
-        let Some(replica) = &self.replica else {
+        let (Some(replica), Some(group)) = (&self.replica, &self.identity.group) else {
             return Ok(());
         };
         warn!(
@@ -125,12 +132,14 @@ impl Driver {
             "recovering as requested: this member continues alone, and the others rejoin when they return"
         );
         self.store
-            .save(&replica.recovered_state(token_base()))
+            .save(&replica.recovered_state(group, token_base()))
             .context("saving the recovered state in the data directory failed")?;
         // The closed channels tell the callers that the results are unknown.
         self.commands.clear();
         self.reads.clear();
         self.options.seed = random()?;
-        self.start()
+        self.start()?;
+        self.publish_status();
+        Ok(())
     }
 }

@@ -11,12 +11,27 @@ use super::{Driver, identity};
 impl Driver {
     /// Decides whether this member is fenced, and reports a second group.
     pub(super) fn update_fence(&mut self, now: Boottime, status: &Status) {
-        let Some(replica) = &self.replica else { return };
+        let Some(replica) = &mut self.replica else {
+            return;
+        };
         let last_token = replica.table().token_last();
         let fenced = self
             .fence
             .update(now, &mut self.hello, &self.known, status, last_token);
-        self.shared.set_fenced(fenced);
+        let superseded = self
+            .recovery
+            .update(now, &mut self.hello, &self.known, status, replica);
+        if superseded.is_some() && self.shared.fenced() != superseded {
+            warn!(
+                had_quorum = self.recovery.is_split(),
+                "the group was recovered without this member, which is fenced and rejoins once its \
+                 known leases have expired"
+            );
+        }
+        self.shared.set_fenced(superseded.or(fenced));
+        if self.recovery.is_split() {
+            self.shared.note_conflict(now);
+        }
 
         if let Some(rival) = self.known.rivals(&self.hello).next() {
             if !self.shared.has_conflict(now) {

@@ -43,6 +43,8 @@ pub struct Shared {
     group: Mutex<Option<Group>>,
     status: NamedMutex<Status>,
     known: Mutex<KnownPeers>,
+    /// Members that are connected but do not respond.
+    silent: Mutex<Vec<MemberId>>,
     /// When a member last connected or disconnected.
     known_since: Mutex<Boottime>,
     /// Whether this process is about to exit. The lifecycle writes this, and the driver reads it.
@@ -108,10 +110,26 @@ impl Shared {
         self.status.lock().clone()
     }
 
-    /// Ids of the reachable members.
-    #[must_use]
-    pub fn reachable(&self) -> Vec<MemberId> {
-        self.known.lock().hellos.keys().copied().collect()
+    /// Whether a member is this one, or has a connection to it.
+    pub(crate) fn is_connected(&self, id: MemberId) -> bool {
+        id == self.id() || self.known.lock().hellos.contains_key(&id)
+    }
+
+    /// Whether another member is connected but does not respond.
+    pub(crate) fn is_silent(&self, id: MemberId) -> bool {
+        id != self.id() && self.silent.lock().contains(&id)
+    }
+
+    /// Whether a member is connected and responds.
+    pub(crate) fn is_reachable(&self, id: MemberId) -> bool {
+        self.is_connected(id) && !self.is_silent(id)
+    }
+
+    /// Number of reachable voters, including this member, and number of all voters.
+    pub(crate) fn reached_voters(&self) -> (usize, usize) {
+        let voters = self.status().voters;
+        let reached_voters = voters.iter().filter(|id| self.is_reachable(**id));
+        (reached_voters.count(), voters.len())
     }
 
     /// The connected members, and the addresses that do not respond.
@@ -266,6 +284,7 @@ impl Shared {
             group: Mutex::default(),
             status: NamedMutex::new("group status", Status::default()),
             known: Mutex::default(),
+            silent: Mutex::default(),
             known_since: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             is_vote_needed: AtomicBool::new(false),
@@ -336,6 +355,10 @@ impl Shared {
             *self.known_since.lock() = now;
         }
         *previous = known;
+    }
+
+    pub(super) fn set_silent(&self, silent: Vec<MemberId>) {
+        *self.silent.lock() = silent;
     }
 
     pub(super) fn set_vote_needed(&self, is_needed: bool) {

@@ -60,6 +60,10 @@ impl Shared {
                 "it reaches no member of its group that the peer list names; start the listed \
                  members, or add this one to the list"
             }
+            Some(Fenced::Superseded) => {
+                "the group was recovered without it; it rejoins once its known leases have expired \
+                 and it reaches the recovered members"
+            }
             Some(Fenced::Outranked) => {
                 "a second Raft group with higher tokens grants leases; restart all members of \
                  this group with empty data directories"
@@ -106,15 +110,16 @@ impl Shared {
     /// Whether this member may continue alone.
     ///
     /// # Errors
-    /// A majority is reachable, or an application behind another member may still hold a lease.
+    /// A majority is connected, or an application behind another member may still hold a lease.
     pub(super) fn may_recover(&self, now: Boottime) -> anyhow::Result<()> {
         let (reached, voters) = self.reached_voters();
         if reached > voters / 2 {
             bail!(
                 "the group does not need to be recovered: {reached} of {voters} voters are reachable, which is \
-                 a quorum"
+                 a quorum; if members are frozen, stop them first"
             );
         }
+        self.check_silent_voters()?;
         // The list of connections may be out of date, but a known leader proves that a majority is reachable.
         if self.status().leader != MemberId::NONE {
             bail!(
@@ -139,14 +144,22 @@ impl Shared {
         ))
     }
 
-    /// Number of reachable voters, including this member, and number of all voters.
-    fn reached_voters(&self) -> (usize, usize) {
-        let voters = self.status().voters;
-        let reachable = self.reachable();
-        let reached_voters = voters
-            .iter()
-            .filter(|id| **id == self.id() || reachable.contains(id));
-        (reached_voters.count(), voters.len())
+    /// Fails while silent voters would complete a quorum, because a frozen process can continue at any time.
+    fn check_silent_voters(&self) -> anyhow::Result<()> {
+        let status = self.status();
+        let connected = status.voters.iter().filter(|id| self.is_connected(**id));
+        if connected.clone().count() <= status.voters.len() / 2 {
+            return Ok(());
+        }
+        let names: Vec<&str> = connected
+            .filter(|id| self.is_silent(**id))
+            .filter_map(|id| Some(&*status.members.get(id)?.name))
+            .collect();
+        bail!(
+            "a quorum of the voters is still connected, but some are silent: {}; resume them, or stop them \
+             and try again",
+            names.join(", ")
+        )
     }
 }
 

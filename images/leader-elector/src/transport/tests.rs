@@ -74,6 +74,7 @@ fn hello(id: u64, name: &str, group: Option<Group>) -> Hello {
         expected: 3,
         group,
         pod: None,
+        log: None,
         fencing: None,
     }
 }

@@ -311,7 +311,8 @@ fn a_second_member_with_the_same_name_is_refused() {
     let twin = Member::launch(directory.path(), 0, &["--expect=3"]);
     twin.child
         .logged("joining an existing group as a new member");
-    let lease = group.member(0).acquire(BODY);
+    // The refusal takes several election timeouts.
+    let lease = group.member(0).acquire(r#"{"ttl_ms":600000}"#);
     let (status, _) = twin.post("/v1/elections/jobs/acquire", BODY);
     assert_eq!(status, 503);
     assert_eq!(group.member(0).renew(&lease).0, 200);

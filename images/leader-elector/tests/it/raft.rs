@@ -98,6 +98,7 @@ impl Deployment for Group {
                 expected: 3,
                 group: None,
                 pod: None,
+                log: None,
                 fencing: None,
             };
             let options = options(id, name);

@@ -13,7 +13,8 @@
 //! member notices a broken connection within [`SILENCE_MAX`]. If two groups exist all the same and meet, the one with
 //! the lower tokens is fenced.
 
-use crate::MemberId;
+use crate::generation::Generation;
+use crate::{FencingToken, MemberId};
 
 mod decision;
 mod encoding;
@@ -104,6 +105,19 @@ pub struct Hello {
     pub pod: Option<PodState>,
     /// Missing before version 3 of the peer protocol.
     pub fencing: Option<FencingState>,
+    /// Missing before version 4 of the peer protocol.
+    pub log: Option<LogState>,
+}
+
+/// The part of a hello that describes the member's Raft log and its replication.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogState {
+    /// `None` while the log is empty.
+    pub generation: Option<Generation>,
+    /// The highest token of a generation that the member has left or must leave.
+    pub superseded_token: FencingToken,
+    /// If the member is the Raft leader: the connected members that do not respond to it.
+    pub silent: Vec<MemberId>,
 }
 
 /// The part of a hello that prevents a split brain.
@@ -162,12 +176,26 @@ impl Hello {
         }
     }
 
+    /// A bound for the tokens of the member's log, if the hello shows that they are above `token`.
+    pub(crate) fn tokens_above(&self, token: FencingToken) -> Option<FencingToken> {
+        if let Some(log) = &self.log {
+            return (log.superseded_token > token).then_some(log.superseded_token);
+        }
+        let rank = self.fencing.as_ref()?.rank?;
+        let bound = FencingToken(rank.checked_add(1)? << fence::RANK_SHIFT);
+        (rank > token.0 >> fence::RANK_SHIFT).then_some(bound)
+    }
+
+    pub(crate) fn generation(&self) -> Option<Generation> {
+        self.log.as_ref()?.generation
+    }
+
     fn sees_higher_rank(&self) -> bool {
         self.fencing.as_ref().is_some_and(|it| it.sees_higher_rank)
     }
 
     /// Whether the member's group grants leases. An older version without `--follow-pods` does not say so.
-    fn may_grant(&self) -> bool {
+    pub(crate) fn may_grant(&self) -> bool {
         match (&self.pod, &self.fencing) {
             (Some(pod), _) => pod.has_quorum,
             (None, Some(fencing)) => fencing.rank.is_some() && !fencing.sees_higher_rank,

@@ -5,7 +5,7 @@
 //! [`replica::Replica`]. It uses no clock, network or disk, so a simulation can move many members
 //! through every kind of failure.
 //!
-//! Reading order: [`election`], [`replica`], `membership`, [`pods`] and [`bootstrap`] (who belongs to
+//! Reading order: [`election`], [`replica`], `membership`, [`pods`], [`bootstrap`] and [`recovery`] (who belongs to
 //! the group), [`store`] (the state that must survive a crash), [`wire`] and [`codec`] (the encoding of
 //! messages and stored data). Threads, sockets and clocks belong to the caller.
 
@@ -14,8 +14,10 @@ pub mod replica;
 mod status;
 
 pub mod bootstrap;
+pub mod generation;
 mod membership;
 pub mod pods;
+pub mod recovery;
 
 pub mod store;
 

@@ -26,6 +26,7 @@ mod messages;
 mod options;
 mod reads;
 mod ready;
+mod recovering;
 mod requests;
 mod rng;
 mod state;
@@ -110,6 +111,8 @@ pub struct Replica {
     /// Results that the next [`Ready`] returns first.
     results: StepResults,
     applied_index: u64,
+    /// Term of the entry at `applied_index`.
+    applied_term: u64,
     /// Number and size of the entries that were applied since the last snapshot.
     since_snapshot: (u64, usize),
     is_snapshot_due: bool,
@@ -173,6 +176,7 @@ impl Replica {
         let metadata = saved_state.snapshot.get_metadata();
         let conf_state = metadata.get_conf_state().clone();
         let applied_index = metadata.index;
+        let applied_term = metadata.term;
         let config = raft_config(&options, applied_index);
         config.validate()?;
         let node = RawNode::new(&config, Log::new(saved_state), &logger())?;
@@ -208,6 +212,7 @@ impl Replica {
             snapshots_sent: BTreeMap::new(),
             results: StepResults::default(),
             applied_index,
+            applied_term,
             since_snapshot: (0, 0),
             is_snapshot_due: false,
             pending,

@@ -32,9 +32,9 @@ pub const FRAME_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// - New kinds of frames are sent only on connections that have agreed on the new version.
 /// - New commands get into the log only when all members speak the new version, because every member applies the log.
 ///
-/// Version 2 adds [`Hello::pod`](crate::bootstrap::Hello::pod), and version 3
-/// [`Hello::fencing`](crate::bootstrap::Hello::fencing).
-pub const PROTOCOL_VERSION: u16 = 3;
+/// Version 2 adds [`Hello::pod`](crate::bootstrap::Hello::pod), version 3
+/// [`Hello::fencing`](crate::bootstrap::Hello::fencing), and version 4 [`Hello::log`](crate::bootstrap::Hello::log).
+pub const PROTOCOL_VERSION: u16 = 4;
 
 /// The oldest version of the peer protocol that this release supports.
 pub const PROTOCOL_VERSION_OLDEST: u16 = 1;

@@ -7,18 +7,21 @@ use sha2::{Digest, Sha256};
 
 use super::{
     ADDRESS_BYTES_MAX, FOUNDERS_MAX, FencingState, Founder, GROUP_NAME_BYTES_MAX, Group, GroupId,
-    Hello, Identity, PodState,
+    Hello, Identity, LogState, PodState,
 };
-use crate::MemberId;
 use crate::codec::{CodecError, Reader, Writer};
 use crate::election::NAME_BYTES_MAX;
+use crate::generation::Generation;
 use crate::membership::MEMBERS_MAX;
 use crate::wire::PROTOCOL_VERSION;
+use crate::{FencingToken, MemberId};
 
 /// Begins the hashed data, so that no other use of SHA-256 gives the same value.
 const GROUP_DOMAIN: &[u8] = b"leader-elector group 1\0";
 /// Begins the [`FencingState`] of a hello. A [`PodState`] in its place begins with 0 or 1.
 const FENCING_TAG: u8 = 2;
+/// Begins the [`LogState`] of a hello.
+const LOG_TAG: u8 = 3;
 
 // === impl GroupId ===
 
@@ -160,6 +163,11 @@ impl Hello {
         {
             fencing.write(&mut writer);
         }
+        if let Some(log) = &self.log
+            && version >= 4
+        {
+            log.write(&mut writer);
+        }
         if let Some(pod) = &self.pod
             && version >= 2
         {
@@ -183,6 +191,10 @@ impl Hello {
             group: Group::read_optional(&mut reader)?,
             fencing: match bytes.get(bytes.len() - reader.remaining()) {
                 Some(&FENCING_TAG) => Some(FencingState::read(&mut reader)?),
+                _ => None,
+            },
+            log: match bytes.get(bytes.len() - reader.remaining()) {
+                Some(&LOG_TAG) => Some(LogState::read(&mut reader)?),
                 _ => None,
             },
             pod: PodState::read_optional(&mut reader)?,
@@ -222,6 +234,37 @@ impl FencingState {
             proposal: GroupId(u128::from_be_bytes(proposal)),
             sees_higher_rank: reader.flag()?,
             rank: reader.flag()?.then(|| reader.number()).transpose()?,
+        })
+    }
+}
+
+// === impl LogState ===
+
+impl LogState {
+    fn write(&self, writer: &mut Writer) {
+        writer.number(LOG_TAG.into());
+        writer.flag(self.generation.is_some());
+        if let Some(generation) = self.generation {
+            generation.write(writer);
+        }
+        writer.number(self.superseded_token.0);
+
+        let silent = self.silent.iter().take(MEMBERS_MAX);
+        writer.number(silent.len() as u64);
+        for id in silent {
+            writer.number(id.0);
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        reader.format(LOG_TAG.into())?;
+        let generation = reader.flag()?.then(|| Generation::read(reader));
+        Ok(Self {
+            generation: generation.transpose()?,
+            superseded_token: FencingToken(reader.number()?),
+            silent: (0..reader.count(MEMBERS_MAX)?)
+                .map(|_| reader.number().map(MemberId))
+                .collect::<Result<_, _>>()?,
         })
     }
 }

@@ -7,18 +7,20 @@ use crate::status::Status;
 use crate::{Boottime, FencingToken, MemberId};
 
 /// A rank leaves out the lowest bits of the last token, so that few grants change the hello.
-const RANK_SHIFT: u32 = 10;
+pub(super) const RANK_SHIFT: u32 = 10;
 
 /// Why a member may not use its group for leases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fenced {
     /// The member reaches no seed of its group, so the seeds may be bootstrapping another one.
     NoSeed,
-    /// The member must discard its state and find a group again: all seeds have moved to a new group, or its own has
-    /// stopped working before it admitted the member.
+    /// The member must discard its state and find a group again: all seeds have moved to a new group, its own has
+    /// stopped working before it admitted the member, or another recovery has superseded its own.
     Abandoned,
     /// The group has met another one with higher tokens.
     Outranked,
+    /// The group was recovered without this member, which has not rejoined yet.
+    Superseded,
 }
 
 /// The fencing state of a member that belongs to a group.

@@ -22,6 +22,7 @@ fn hello(id: u64, name: &str, expected: u16) -> Hello {
         expected,
         group: None,
         pod: None,
+        log: None,
         fencing: Some(FencingState::default()),
     }
 }
@@ -261,7 +262,7 @@ fn a_hello_has_only_the_parts_that_its_receiver_can_read() {
         pod: Some(pod),
         ..plain.clone()
     };
-    let newest = Hello {
+    let fencing = Hello {
         fencing: Some(FencingState {
             group_name: Some("shop".into()),
             proposal: GroupId(u128::MAX - 1),
@@ -270,7 +271,15 @@ fn a_hello_has_only_the_parts_that_its_receiver_can_read() {
         }),
         ..in_pod.clone()
     };
-    for (version, expected) in [(1, plain), (2, in_pod), (3, newest.clone())] {
+    let newest = Hello {
+        log: Some(LogState {
+            generation: Some(Generation::of(1 << 50, 1 << 33)),
+            superseded_token: FencingToken(9),
+            silent: vec![MemberId(2)],
+        }),
+        ..fencing.clone()
+    };
+    for (version, expected) in [(1, plain), (2, in_pod), (3, fencing), (4, newest.clone())] {
         assert_eq!(
             Hello::from_bytes(&newest.to_bytes_in(version)),
             Ok(expected)

@@ -28,6 +28,7 @@ impl Replica {
     pub(super) fn apply(&mut self, now: Boottime, entries: Vec<Entry>, results: &mut StepResults) {
         for entry in entries {
             self.applied_index = entry.index;
+            self.applied_term = entry.term;
             self.since_snapshot.0 += 1;
             self.since_snapshot.1 += log::size(&entry);
             match entry.get_entry_type() {
@@ -138,6 +139,7 @@ impl Replica {
         self.set_bugs(self.bugs);
         self.conf_state = metadata.get_conf_state().clone();
         self.applied_index = metadata.index;
+        self.applied_term = metadata.term;
         self.since_snapshot = (0, 0);
         self.is_snapshot_due = false;
         self.lease_clock.reset();

@@ -154,7 +154,11 @@ impl Replica {
         let commit_index = self.node.raft.raft_log.committed;
         self.batching
             .advance(now, commit_index, self.incoming.len());
-        if self.batching.should_wait(&self.incoming) {
+        // After a restart, the log may have a token base that is not applied yet. A second base would lift the tokens
+        // of an old majority above those of a recovered group.
+        let is_base_unknown = self.state.table.token_last() == FencingToken::UNSET
+            && !self.node.raft.apply_to_current_term();
+        if is_base_unknown || self.batching.should_wait(&self.incoming) {
             return;
         }
         if !self.incoming.is_empty() {

@@ -296,7 +296,7 @@ impl World {
         }
         if machine
             .store
-            .save(&replica.recovered_state(FencingToken::UNSET))
+            .save(&replica.recovered_state(&self.group, FencingToken::UNSET))
             .is_ok()
         {
             machine.stop();
