@@ -50,6 +50,21 @@ tests:
         exp_samples:
           - {labels: '{alertname="LeaderElectorSplitBrain",job="split"}', value: 1}
 
+  - name: a voter that the Raft leader cannot reach fires, unless it only restarts
+    interval: 1m
+    input_series:
+      - {series: 'leader_elector_group_voters_unreachable{job="dead"}', values: 0x4 1x25}
+      - {series: 'leader_elector_group_leader{job="dead"}', values: 1x30}
+      - {series: 'leader_elector_group_voters_unreachable{job="restarts"}', values: 0x4 1x4 0x20}
+      - {series: 'leader_elector_group_leader{job="restarts"}', values: 1x30}
+      - {series: 'leader_elector_group_voters_unreachable{job="follower"}', values: 1x30}
+      - {series: 'leader_elector_group_leader{job="follower"}', values: 0x30}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="LeaderElectorVoterDown",job="dead"}', value: 1}
+
   - name: a member that stays cut off fires, and a rollout with a short gap does not
     interval: 1m
     input_series:

@@ -31,6 +31,15 @@ groups:
           summary: leader-elector in {{ or $labels.pod $labels.instance }} cannot acquire or renew leases.
           runbook_url: docs/alerts.md#leaderelectornoquorum
 
+      - alert: LeaderElectorVoterDown
+        # Only the Raft leader needs a connection to every voter, and it exists only while there is a quorum.
+        expr: max by (namespace, job) (leader_elector_group_voters_unreachable and leader_elector_group_leader == 1) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The Raft cluster of {{ $labels.job }} has an unreachable voter.
+          runbook_url: docs/alerts.md#leaderelectorvoterdown
+
       - alert: LeaderElectorSplitBrain
         expr: max by (namespace, job) (leader_elector_group_conflict) == 1
         labels: {severity: critical}

@@ -222,6 +222,12 @@ impl GroupParts {
                 (["learner"], status.learners.len()),
             ],
         );
+        let (reached, voters) = self.shared.reached_voters();
+        all.gauge(
+            "leader_elector_group_voters_unreachable",
+            "Raft voters that are disconnected from this member, or connected but silent",
+            voters - reached,
+        );
         all.gauge(
             "leader_elector_group_elections",
             "Elections known to the Raft group, with or without a leader",

@@ -22,8 +22,8 @@ fn backend_remedy(backend: &str) -> &'static str {
             "check that the API server responds, and that the service account has a token and may use Leases"
         }
         _ => {
-            "start a majority of the members, and check their peer addresses and secret; if a Deployment \
-             has lost its majority, delete its old pods"
+            "start a majority of the members, and check their peer addresses and secret; if most disks \
+             are lost, run `ctl recover` on one survivor; if a Deployment has lost its majority, delete its old pods"
         }
     }
 }
@@ -101,6 +101,7 @@ fn add_members(members: &[MemberStatus], facts: &mut Facts) {
     let mut table = Table::new("Members", &["Member", "State", "Role"], &[]);
     for member in members {
         let state = match member {
+            MemberStatus { silent: true, .. } => "connected, but silent",
             MemberStatus {
                 reachable: false, ..
             } => "unreachable",
@@ -116,7 +117,8 @@ fn add_members(members: &[MemberStatus], facts: &mut Facts) {
         let silent = table.count(Level::Trouble);
         let text = format!("{silent} of {all} unreachable");
         let remedy = format!(
-            "start {}, or check its peer address and secret; remove it if it is gone for good",
+            "start or resume {} with its data directory, or check its peer address and secret; remove it if \
+             it is gone for good",
             first.name
         );
         facts.report(Level::Trouble, "members", &text, &remedy);

@@ -1,10 +1,8 @@
 //! Runs the commands that the manual shows, and compares what they print.
 
 use testing::readme::{Example, examples, examples_of_page, run_in_one_shell};
-use testing::wait::{came, until};
+use testing::wait::until;
 use testing::{Child, child, free_address, free_ports, http};
-
-use crate::support::Group;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_leader-elector");
 
@@ -87,33 +85,7 @@ fn use_free_ports(page: &mut [Example]) {
     }
 }
 
-#[test]
-fn commands_for_a_group_with_lost_members() {
-    let mut group = Group::start(3, &[]);
-    let mut lost = 3;
-    for example in examples(BINARY)
-        .iter()
-        .filter(|example| operates_group(example))
-    {
-        // Each example is about one more member that does not come back.
-        lost -= 1;
-        group.kill(lost);
-        let admin = group.member(0).admin.to_string();
-        // The group refuses both commands until it has noticed the loss.
-        let mut outcome = Ok(());
-        let noticed = came(|| {
-            outcome = run(example, &[("localhost:9612", admin.clone())]);
-            outcome.is_ok()
-        });
-        assert!(noticed, "{outcome:?}");
-    }
-}
-
 fn starts_binary(page: &[Example]) -> bool {
     page.iter()
         .any(|example| example.commands.contains("leader-elector --"))
-}
-
-fn operates_group(example: &Example) -> bool {
-    example.commands.contains("/mgmt/v1/cluster/")
 }

@@ -1,9 +1,9 @@
 //! Groups whose members see only each other. A [`Group`] has its own peer list, and all share one secret.
 
 use serde_json::Value;
-use testing::http;
 use testing::wait::until;
 
+use crate::members::has_metric;
 use crate::support::{Group, Member};
 
 const CONFLICT: &str = "leader_elector_group_conflict 1";
@@ -13,8 +13,7 @@ fn cluster(member: &Member) -> Value {
 }
 
 fn has_conflict(member: &Member) -> bool {
-    let metrics = http::get(member.probe, "/metrics").unwrap();
-    metrics.text().lines().any(|line| line == CONFLICT)
+    has_metric(member, CONFLICT)
 }
 
 fn is_fenced(member: &Member) -> bool {

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use testing::{Child, http, wait};
 
+use crate::recovery::{await_one_group, recovered_group, run_old_majority};
 use crate::support::etcd::Server;
 use crate::support::{BINARY, Group, status_and_json};
 
@@ -187,6 +188,19 @@ fn a_group_is_upgraded_member_by_member_and_back() {
         clients.renewals.load(Ordering::Relaxed),
         clients.tokens.lock().len(),
     );
+}
+
+#[test]
+fn an_old_majority_rejoins_whichever_version_has_recovered() {
+    let old = old_binary();
+    let current = Path::new(BINARY);
+    for (recovering, returning) in [(current, &*old), (&*old, current)] {
+        let (mut group, lease) = recovered_group(recovering, &[]);
+        run_old_majority(&mut group, returning, r#"{"ttl_ms":2000}"#);
+        group.launch(0);
+        group.introduce();
+        await_one_group(&group, &lease);
+    }
 }
 
 /// Sets a flag when it is dropped.

@@ -115,6 +115,7 @@ fn a_real_prometheus_fills_the_dashboard_and_alerts_on_real_failures() -> Result
     expect(&system, "ServiceInTrouble", "in search-0 ");
 
     system.kill("app-1");
+    expect(&system, "LeaderElectorVoterDown", "of app has");
     system.kill("app-2");
     system.kill("leaf-1");
     system.kill_second_redis();
