@@ -147,11 +147,12 @@ impl Project {
         });
     }
 
-    /// Holds back the next write on its way to the database, and returns its sender.
+    /// Holds back the next write of a new leader on its way to the database, and returns its sender.
     pub(super) fn delay_write(&self) -> Event {
-        let index = self.events("delayed").len();
-        fs::write(self.path("delay"), "").unwrap();
-        self.await_nth("delayed", index)
+        let earlier = self.events("delayed");
+        let old_token = earlier.last().map_or(0, |it| it.token);
+        fs::write(self.path("delay"), old_token.to_string()).unwrap();
+        self.await_nth("delayed", earlier.len())
     }
 
     pub(super) fn release_write(&self) {
@@ -169,7 +170,10 @@ impl Event {
     pub(super) fn await_exit(self) {
         until("the process exits", || {
             let status = fs::read_to_string(format!("/proc/{}/status", self.pid));
-            !status.is_ok_and(|text| !text.contains("(zombie)"))
+            // A zombie's connections stay open, and can be granted a lease, until its other threads have exited.
+            status.map_or(true, |text| {
+                text.contains("(zombie)") && text.contains("Threads:\t1\n")
+            })
         });
     }
 }

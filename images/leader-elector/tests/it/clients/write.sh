@@ -2,8 +2,8 @@
 sleep 0.1
 [ -n "$PGPORT" ] || exit 0
 
-# If the test has created the file `delay`, one write stops between the check of its lease and the database.
-if mv delay delayed 2>/dev/null; then
+# One write with a higher token than that in the file `delay` stops between the check of its lease and the database.
+if { [ "$2" -gt "$(cat delay)" ] && mv delay delayed; } 2>/dev/null; then
     echo "delayed $1 $2" >> events
     while [ -e delayed ]; do sleep 0.05; done
 fi
