@@ -17,6 +17,7 @@ mod loss;
 mod observer;
 mod queries;
 mod resignation;
+mod setbacks;
 mod shutdown;
 mod transfer;
 mod watcher;
@@ -42,6 +43,7 @@ pub use leases::{
 };
 pub use loss::{Action, ActionError};
 pub use observer::ObservedElection;
+pub(crate) use setbacks::{ExecMetadata, Setbacks};
 pub use transfer::{Transfer, TransferError, TransferRefusal, TransferStart};
 
 use crate::backend::{AcquireLog, Backend, Claim, Consistency, Failure, Grant, Lease};
@@ -104,6 +106,7 @@ pub struct Agent {
     awaited_resignations: AwaitedResignations,
     observers: Observers,
     counters: Counters,
+    setbacks: Setbacks,
     acquire_log: Arc<AcquireLog>,
     /// Wakes the task that watches the deadlines, because a new lease may have an earlier one.
     new_deadline: Notify,
@@ -134,6 +137,7 @@ impl Agent {
             awaited_resignations: AwaitedResignations::default(),
             observers: Observers::default(),
             counters: Counters::default(),
+            setbacks: Setbacks::default(),
             new_deadline: Notify::new(),
             broken_until: AtomicBoottime::default(),
             stopping: watch::Sender::new(false),
@@ -197,6 +201,11 @@ impl Agent {
         &self.counters
     }
 
+    /// Lost leases and crashed commands, for the status.
+    pub(crate) fn setbacks(&self) -> &Setbacks {
+        &self.setbacks
+    }
+
     /// Tracks tasks that continue after their request.
     #[must_use]
     pub fn tasks(&self) -> &TaskTracker {
@@ -242,7 +251,11 @@ impl Agent {
 
         match result {
             Ok(grant) => {
-                self.counters.renewals.succeed();
+                if Boottime::now() < deadline(grant.since, grant.lease.ttl) {
+                    self.counters.renewals.succeed();
+                } else {
+                    self.note_failed_renewal("it was confirmed after the lease had expired");
+                }
                 self.refuse_if_withdrawn(claim)?;
                 let held_lease = if !is_held_here && self.leads_elsewhere(&grant.lease) {
                     lease_held_elsewhere(grant)
@@ -263,13 +276,7 @@ impl Agent {
             Err(failure) => {
                 self.counters.not_renewed.fetch_add(1, Ordering::Relaxed);
                 if failure.is_store_failure() {
-                    let remedy = "check the latency of the backend and the network to it, or use a longer TTL";
-                    self.counters.renewals.record(
-                        Setback::Failed,
-                        "a renewal failed",
-                        &failure.to_string(),
-                        remedy,
-                    );
+                    self.note_failed_renewal(&failure.to_string());
                 }
                 if matches!(failure, Failure::Lost(_)) {
                     self.end_lost_lease(claim);
@@ -277,6 +284,12 @@ impl Agent {
                 Err(failure)
             }
         }
+    }
+
+    fn note_failed_renewal(&self, reason: &str) {
+        let remedy = "check the latency of the backend and the network to it, or use a longer TTL";
+        let renewals = &self.counters.renewals;
+        renewals.record(Setback::Failed, "a renewal failed", reason, remedy);
     }
 
     /// Releases a lease. From now on this sidecar reports that its application does not lead, whatever the result is.
@@ -454,9 +467,23 @@ impl Agent {
                 "the application lost its leadership: the lease was not renewed in time, or was \
                  taken away"
             );
+            self.note_loss(loss);
             self.observers.refresh(self, &loss.election);
         }
         self.act(loss);
+    }
+
+    /// Adds a loss to the status, unless the application may have intended it. An application can let a lock expire,
+    /// or resign at another sidecar, but `exec` does neither.
+    fn note_loss(&self, loss: &Loss) {
+        let HeldLease { lease, deadline } = &loss.held_lease;
+        let election = &loss.election;
+        if let Some(container) = ExecMetadata::container_of(lease) {
+            self.setbacks.note_loss(election, lease.token, &container);
+        } else if *deadline <= Boottime::now() && self.config.elections.contains(election) {
+            self.setbacks
+                .note_loss(election, lease.token, &lease.holder);
+        }
     }
 
     fn leases(&self) -> MutexGuard<'_, Leases> {

@@ -11,6 +11,7 @@ mod call;
 mod compat;
 mod connection_lease;
 mod events;
+pub(crate) mod exec;
 mod handlers;
 mod misuse;
 #[cfg(test)]
@@ -252,4 +253,5 @@ pub fn parse_any(bytes: &[u8]) {
     let _ = parse::<RenewalsBody>(bytes).map(|body| body.check());
     let _ = parse::<ResignBody>(bytes).map(|body| body.check("e"));
     let _ = parse::<CheckBody>(bytes);
+    let _ = parse::<exec::FailureBody>(bytes);
 }

@@ -9,6 +9,7 @@ pub mod raft;
 pub mod single;
 
 mod acquire_log;
+mod expiry;
 mod views;
 
 use std::pin::Pin;
@@ -20,6 +21,7 @@ use tokio_util::task::TaskTracker;
 
 pub use crate::view::View;
 pub use acquire_log::AcquireLog;
+pub use expiry::Expiry;
 use raft_leases::election::Command;
 pub use raft_leases::election::{Acquire, Lease, Session};
 use raft_leases::{Boottime, FencingToken};
@@ -276,6 +278,14 @@ pub trait Backend: Send + Sync {
 
     /// Reads an election.
     fn read<'a>(&'a self, election: &'a Arc<str>, consistency: Consistency) -> Reply<'a, View>;
+
+    /// When the lease that keeps candidates waiting expires, if there is one. The result is not older than the request.
+    fn expiry<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, Option<Expiry>> {
+        Box::pin(async move {
+            let view = self.read(election, Consistency::Linearizable).await?;
+            Ok(view.lease.as_ref().map(Expiry::within_ttl))
+        })
+    }
 
     /// Follows an election. The receiver always has the latest view and may skip earlier ones. Watching
     /// an election again costs little.

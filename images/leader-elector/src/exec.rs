@@ -6,16 +6,20 @@
 
 mod channel;
 mod deadlines;
+mod living_leader;
 mod long_poll;
 mod network;
 pub(crate) mod probe;
 mod program;
+mod reports;
 mod sidecar;
 mod signals;
 mod state_file;
 pub(crate) mod supervisor;
 mod term;
 
+use std::convert::Infallible;
+use std::io;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::process::ExitCode;
@@ -32,6 +36,7 @@ use crate::IMAGE;
 use crate::config::ExecConfig;
 use network::NetworkWatch;
 use program::StartFailure;
+use reports::Reports;
 use sidecar::{Lease, RequestError, Sidecar};
 pub(crate) use signals::EarlySignal;
 use signals::{Event, Signals};
@@ -61,10 +66,6 @@ pub(crate) fn main(
     // The builder installs the log. It is never started, because `exec` opens no port.
     let _builder = Builder::new(IMAGE, shared)?;
 
-    if let Err(failure) = program::check(config) {
-        return Ok(report(failure).into());
-    }
-    adopt_orphans()?;
     let runtime = blocking::runtime(1)
         .context("exec cannot start its event loop; check the limit of open files")?;
     let exit_code = runtime.block_on(run(config, shared));
@@ -87,17 +88,32 @@ fn adopt_orphans() -> Result<()> {
 /// Runs the command once for each lease, until it exits by itself or this process must exit.
 async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
     let sidecar = Sidecar::new(config)?;
+    let mut reports = Reports::default();
+    if let Err(failure) = program::check(config) {
+        let exit_code = report(failure);
+        reports
+            .send(sidecar.failure_report(None, Some(exit_code)))
+            .await;
+        return Ok(exit_code);
+    }
+
+    adopt_orphans()?;
     let mut signals = Signals::new().context("exec cannot listen for signals such as SIGTERM")?;
     let mut network = NetworkWatch::new(shared);
     let state = claim_state_file(config)?;
     let publish = |role| {
-        if let Some(Err(error)) = state.as_ref().map(|state| state.set(role)) {
-            warn!(%error, "writing the state file failed, so `probe` may give a wrong result");
+        if let Some(state) = &state {
+            warn_if_unwritten(state.set(role));
         }
     };
+    let mut state_of_newcomer = state.as_ref();
     let mut pause = Duration::ZERO;
     loop {
-        let lease = match campaign(&sidecar, pause, &mut signals, &mut network).await? {
+        let result = tokio::select! {
+            result = campaign(&sidecar, pause, &mut signals, &mut network) => result?,
+            never = publish_living_leader(&sidecar, state_of_newcomer.take()) => match never {},
+        };
+        let lease = match result {
             ControlFlow::Continue(lease) => lease,
             ControlFlow::Break(exit_code) => return Ok(exit_code),
         };
@@ -110,11 +126,25 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
         if matches!(outcome, Ok(Outcome::Lost | Outcome::Ended(0))) {
             publish(Role::Waiting);
         }
+        // The report comes first, because a sidecar that shuts down waits only for the resignation.
+        match &outcome {
+            Ok(Outcome::Ended(_)) => {}
+            Ok(
+                Outcome::Crashed(exit_code) | Outcome::NotStarted(StartFailure { exit_code, .. }),
+            ) => {
+                let request = sidecar.failure_report(Some(&lease), Some(*exit_code));
+                reports.send(request).await;
+            }
+            Ok(Outcome::Lost) | Err(_) => {
+                let request = sidecar.failure_report(Some(&lease), None);
+                reports.send(request).await;
+            }
+        }
         // No process of the command is left, so the next leader need not wait for the deadline.
         sidecar.resign(&lease).await;
 
         match outcome? {
-            Outcome::Ended(exit_code) => {
+            Outcome::Ended(exit_code) | Outcome::Crashed(exit_code) => {
                 info!(exit_code, "the command exited");
                 return Ok(exit_code);
             }
@@ -131,6 +161,22 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
             }
         }
         pause = RETRY_PAUSE;
+    }
+}
+
+/// Lets `probe --ready` pass as soon as another instance has proved that it leads.
+async fn publish_living_leader(sidecar: &Sidecar<'_>, state: Option<&StateFile>) -> Infallible {
+    if let Some(state) = state {
+        living_leader::wait_for(sidecar).await;
+        warn_if_unwritten(state.note_living_leader());
+        info!("another instance holds the lease; standing by");
+    }
+    std::future::pending().await
+}
+
+fn warn_if_unwritten(result: io::Result<()>) {
+    if let Err(error) = result {
+        warn!(%error, "writing the state file failed, so `probe` may give a wrong result");
     }
 }
 

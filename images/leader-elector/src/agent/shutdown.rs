@@ -137,6 +137,8 @@ impl Agent {
     pub(super) async fn stop_application(self: &Arc<Self>, withdrawal: &Withdrawal) {
         let election = &withdrawal.election;
         let held_lease = &withdrawal.held_lease;
+        self.setbacks
+            .note_handover(election, held_lease.lease.token);
         let mut loss = Loss {
             election: Arc::clone(election),
             held_lease: held_lease.clone(),

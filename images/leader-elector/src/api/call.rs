@@ -23,6 +23,10 @@ pub(super) enum Call {
     IsLeader(Arc<str>),
     /// `GET /v1/elections`.
     List,
+    /// `GET /v1/exec/expiry`.
+    Expiry,
+    /// `POST /v1/exec/failures`.
+    ReportFailure,
     /// `GET /`, as in the Kubernetes leader-elector.
     Name,
     /// `GET /isLeader`, as in the Kubernetes leader-elector.

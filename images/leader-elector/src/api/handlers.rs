@@ -67,6 +67,8 @@ impl Api {
             Call::Read(election) => self.read(&election, parts).await,
             Call::Watch(election) => self.watch(election, parts).await,
             Call::IsLeader(election) => self.is_leader(&election).await,
+            Call::Expiry => self.lease_expiry(parts).await,
+            Call::ReportFailure => self.note_failure(body).await,
             Call::List => self.list().await,
             Call::Name => self.name().await,
             Call::IsLeaderCompat => {

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::batch::RenewalResults;
 use super::call::{Call, Scope};
 use super::compat::Name;
+use super::exec::{FailureBody, LeaseExpiry, Received};
 use super::problem::Shape;
 use super::request::{AcquireBody, CheckBody, RenewBody, RenewalsBody, ResignBody};
 use super::response::{
@@ -146,6 +147,8 @@ fn name(call: &Call) -> &'static str {
         Call::Read(_) => "getElection",
         Call::Watch(_) => "watchElection",
         Call::IsLeader(_) => "confirmLeadership",
+        Call::Expiry => "getExpiry",
+        Call::ReportFailure => "reportFailure",
         Call::List => "listElections",
         Call::Name => "getLeaderName",
         Call::IsLeaderCompat => "isLeader",
@@ -162,6 +165,7 @@ fn body(call: &Call) -> Option<Describe> {
         Call::RenewAll => SchemaGenerator::subschema_for::<RenewalsBody>,
         Call::Resign(_) => SchemaGenerator::subschema_for::<ResignBody>,
         Call::Check(_) => SchemaGenerator::subschema_for::<CheckBody>,
+        Call::ReportFailure => SchemaGenerator::subschema_for::<FailureBody>,
         _ => return None,
     })
 }
@@ -175,6 +179,8 @@ fn response(call: &Call) -> Option<Describe> {
         Call::Check(_) => SchemaGenerator::subschema_for::<Current>,
         Call::Read(_) | Call::Watch(_) => SchemaGenerator::subschema_for::<ElectionState>,
         Call::IsLeader(_) => SchemaGenerator::subschema_for::<Leads>,
+        Call::Expiry => SchemaGenerator::subschema_for::<LeaseExpiry>,
+        Call::ReportFailure => SchemaGenerator::subschema_for::<Received>,
         Call::List => SchemaGenerator::subschema_for::<ElectionStates>,
         Call::Name => SchemaGenerator::subschema_for::<Name>,
         Call::IsLeaderCompat => |_| {
@@ -211,6 +217,12 @@ fn parameters(row: &Row, call: &Call) -> Vec<Value> {
             "in": "query",
             "name": "consistency",
             "schema": {"type": "string", "enum": ["local", "linearizable"]},
+        })),
+        Call::Expiry => parameters.push(json!({
+            "in": "query",
+            "name": "election",
+            "description": "The default is the first `--election`",
+            "schema": {"type": "string"},
         })),
         Call::Watch(_) => parameters.extend([
             number(

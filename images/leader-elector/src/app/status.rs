@@ -6,7 +6,7 @@ use management::Handle;
 use management::facts::{Facts, Level, Table, rough_duration};
 use raft_leases::Boottime;
 
-use crate::agent::Agent;
+use crate::agent::{Agent, ExecMetadata};
 use crate::backend::{MemberStatus, View};
 
 /// Adds the local state of this sidecar to the status. No request goes to another member, etcd or Kubernetes.
@@ -47,6 +47,7 @@ fn describe(agent: &Agent, facts: &mut Facts) {
     }
     facts.note("leases held", &agent.held().to_string());
     agent.counters().renewals.report("renewals", facts);
+    agent.setbacks().report(facts);
 
     let elections = backend.known_elections();
     if elections.is_empty() {
@@ -55,7 +56,7 @@ fn describe(agent: &Agent, facts: &mut Facts) {
     let mut vacant = elections.iter().filter(|(_, view)| view.lease.is_none());
     if let Some((name, _)) = vacant.find(|(name, _)| agent.config().elections.contains(name)) {
         let remedy = "check that an application campaigns and is healthy, and that its sidecar is not paused; \
-                      an unmodified application needs `mode: auto`, or `exec` with this sidecar's --http";
+                      an unmodified application needs `mode: auto`, or `exec` with this sidecar's --http and token";
         facts.report(
             Level::Warning,
             "leader",
@@ -90,6 +91,12 @@ fn election_table(agent: &Agent, elections: &[(Arc<str>, View)], is_current: boo
             Some(_) => format!("{} (this sidecar)", lease.holder),
             None if is_current => lease.holder.to_string(),
             None => format!("{} (may be outdated)", lease.holder),
+        };
+        let leader = match ExecMetadata::container_of(lease) {
+            Some(container) if *container != *lease.holder => {
+                format!("{leader}, container {container}")
+            }
+            _ => leader,
         };
         let level = Level::Warning.when(!is_current);
         table.add(level, &[name, &leader, &lease.token, &confirmed]);

@@ -32,8 +32,8 @@ use self::client::EtcdClient;
 use self::gateway::{Error, Gateway};
 use self::table::Keys;
 use super::{
-    Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, NotReady,
-    Reply, View, check_session,
+    Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Expiry, Failure, Grant,
+    NotReady, Reply, View, check_session,
 };
 use crate::names::is_name;
 
@@ -239,6 +239,23 @@ impl Backend for Etcd {
                     version: self.client.cache.revision(),
                     ..View::default()
                 }))
+        })
+    }
+
+    fn expiry<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, Option<Expiry>> {
+        Box::pin(async move {
+            check_name(election)?;
+            let Some(leader) = self.client.leader(election).await.map_err(no_effect)? else {
+                return Ok(None);
+            };
+            let response = self.client.time_to_live(leader.lease_id).await;
+            let seconds = response.map_err(no_effect)?.ttl;
+            // etcd rounds down, so 0 may also be a lease that has expired.
+            Ok((seconds > 0).then(|| Expiry {
+                token: self.client.keys.lease(&leader).token,
+                remaining_min: Duration::from_secs(seconds),
+                remaining_max: Duration::from_secs(seconds + 1),
+            }))
         })
     }
 

@@ -39,8 +39,8 @@ use self::object::Object;
 use self::observe::{FirstRead, LeaseObjects};
 use self::server::Server;
 use super::{
-    Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, NotReady,
-    Reply, View, check_session,
+    Acquire, AcquireLog, Backend, Claim, ClusterStatus, Consistency, Expiry, Failure, Grant,
+    NotReady, Reply, View, check_session,
 };
 use crate::names::is_dns_name;
 
@@ -259,6 +259,27 @@ impl Backend for Kubernetes {
                 self.objects.expire(election).await.map_err(no_effect)?;
             }
             Ok(self.objects.views.get(election).unwrap_or_default())
+        })
+    }
+
+    fn expiry<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, Option<Expiry>> {
+        Box::pin(async move {
+            check_name(election)?;
+            if let Some(former_namespace) = &self.objects.former_namespace
+                && let Err(Failure::HeldInOtherNamespace {
+                    leader,
+                    retry_after,
+                    ..
+                }) = former_namespace.allow_acquire(election).await
+            {
+                return Ok(Some(Expiry::exact(&leader, retry_after)));
+            }
+
+            let last_seen = self.objects.read(election).await.map_err(no_effect)?;
+            let now = raft_leases::Boottime::now();
+            let end = last_seen.ends().filter(|end| now < *end);
+            let lease = last_seen.lease().zip(end);
+            Ok(lease.map(|(lease, end)| Expiry::exact(&lease, end.since(now))))
         })
     }
 

@@ -1,11 +1,19 @@
-//! The configuration of the subcommand `exec`.
+//! The configuration of the subcommands `exec` and `probe`.
 
 use std::ffi::OsString;
+use std::net::IpAddr;
 use std::time::Duration;
 
+use anyhow::Context;
 use management::{ConfigError, Effective, Environment, Location, Secret, WatchedFile};
 
-use super::{Args, ExecArgs, Flags, TTL_MAX, TTL_MIN, files, in_units, values};
+use super::{Args, ExecArgs, Flags, ProbeArgs, TTL_MAX, TTL_MIN, files, in_units, values};
+
+/// Marks a URL of `probe` that stands for the pod's address. An older binary, which the user of a newer chart may have
+/// pinned, ignores a fragment, but would reject a flag.
+const POD_IP_FRAGMENT: &str = "pod-ip";
+/// The kubelet does not expand the pod's address in the command of a probe, so it comes from this variable.
+const POD_IP_VARIABLE: &str = "LEADER_POD_IP";
 
 /// The configuration of `leader-elector exec`.
 #[derive(Clone, Debug)]
@@ -22,6 +30,8 @@ pub(crate) struct ExecConfig {
     pub(crate) election: Option<String>,
     /// Name of the candidate. The default is the sidecar's.
     pub(crate) holder: Option<String>,
+    /// The name of the pod or the host name, for the sidecar's status.
+    pub(crate) container: String,
     /// Time to live of the lease. The default is the sidecar's.
     pub(crate) ttl: Option<Duration>,
     /// Time between `SIGTERM` and `SIGKILL`. The default depends on the time to live.
@@ -30,6 +40,23 @@ pub(crate) struct ExecConfig {
     pub(crate) exit_on_loss: bool,
     pub(crate) state_file: Option<std::path::PathBuf>,
 }
+
+// === impl ProbeArgs ===
+
+impl ProbeArgs {
+    /// The pod's address, if `--url` asks for it.
+    pub(crate) fn pod_ip(&self, env: &dyn Environment) -> anyhow::Result<Option<IpAddr>> {
+        if self.url.as_ref().and_then(reqwest::Url::fragment) != Some(POD_IP_FRAGMENT) {
+            return Ok(None);
+        }
+        let text = env.get(POD_IP_VARIABLE).unwrap_or_default();
+        text.parse().map(Some).with_context(|| {
+            format!("--url ends with #{POD_IP_FRAGMENT}, but {POD_IP_VARIABLE} is {text:?}; set it from the field status.podIP")
+        })
+    }
+}
+
+// === impl ExecConfig ===
 
 impl ExecConfig {
     /// Checks the flags of the image and those of the subcommand.
@@ -75,6 +102,7 @@ impl ExecConfig {
             token,
             election: election.map(ToString::to_string),
             holder,
+            container: values::pod_name(env),
             ttl,
             kill_after: exec_args.kill_after,
             exit_on_loss: exec_args.exit_on_loss,

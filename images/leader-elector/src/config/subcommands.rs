@@ -69,7 +69,7 @@ pub struct ExecArgs {
 #[derive(Debug, clap::Args)]
 #[group(skip)]
 pub struct ProbeArgs {
-    /// Check that a GET request for this URL returns a status from 200 to 399
+    /// Check that a GET request for this URL returns a status from 200 to 399, after redirects on the same host
     #[arg(long, value_name = "URL", conflicts_with_all = ["tcp", "command"])]
     pub url: Option<reqwest::Url>,
 
@@ -89,7 +89,7 @@ pub struct ProbeArgs {
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub startup: Duration,
 
-    /// For readiness: also fail in the first 3 seconds of waiting, or the first 2 minutes after a crash
+    /// For readiness: also fail until a living leader was seen, in the first 3 seconds of waiting, and for 2 minutes after a crash
     #[arg(long, num_args = 0)]
     pub ready: bool,
 

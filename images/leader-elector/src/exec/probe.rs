@@ -1,13 +1,15 @@
 //! `leader-elector probe`: passes on a follower, and runs the program's own check on the leader.
 
+mod http;
+
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use management::settings::ProcessEnvironment;
 use management::{blocking, duration};
-use reqwest::Url;
 
 use super::state_file::{self, DEFAULT_PATH, Role};
 use crate::config::ProbeArgs;
@@ -49,6 +51,10 @@ fn probe(args: &ProbeArgs) -> Result<()> {
         ),
         Role::Leading | Role::Waiting | Role::WaitingAfterFailure => {}
     }
+    ensure!(
+        !(args.ready && state.awaits_leader),
+        "exec has not seen a living leader yet; if this lasts, run `ctl status` in the leader-elector container"
+    );
     Ok(())
 }
 
@@ -66,7 +72,10 @@ fn check(args: &ProbeArgs) -> Result<()> {
                 .with_context(|| format!("connecting to {address} failed"))?;
         }
         match &args.url {
-            Some(url) => get(url, args).await,
+            Some(url) => {
+                let headers = args.headers.iter().cloned().collect();
+                http::check(url, headers, args.pod_ip(&ProcessEnvironment)?).await
+            }
             None => Ok(()),
         }
     };
@@ -79,21 +88,4 @@ fn check(args: &ProbeArgs) -> Result<()> {
             duration::format(args.timeout)
         )
     })?
-}
-
-/// Like the kubelet, accepts any certificate and each status from 200 to 399.
-async fn get(url: &Url, args: &ProbeArgs) -> Result<()> {
-    let builder = http_client::builder(&[url.as_str()])
-        .no_proxy()
-        .tls_danger_accept_invalid_certs(true);
-    let request = http_client::build(builder)?
-        .get(url.clone())
-        .headers(args.headers.iter().cloned().collect());
-    let status = request.send().await?.status();
-    ensure!(
-        status.is_success() || status.is_redirection(),
-        "{} responded with status {status}",
-        url.path()
-    );
-    Ok(())
 }

@@ -7,7 +7,7 @@ use hyper::body::Bytes;
 use hyper::{Request, header};
 use management::duration::millis;
 use raft_leases::{Boottime, FencingToken};
-use reqwest::StatusCode;
+use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
@@ -18,11 +18,15 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::long_poll;
+use crate::agent::ExecMetadata;
+use crate::api::exec::{Countdown, FailureBody, LeaseExpiry};
 use crate::config::ExecConfig;
 
 /// How long one request waits in the queue of the election. This is the most that the API allows.
 const QUEUE_STAY: Duration = Duration::from_hours(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of the requests that no lease depends on.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A resignation may take as long as the lease lasts, but within these limits.
 const RESIGN_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 const RESIGN_TIMEOUT_MAX: Duration = Duration::from_secs(5);
@@ -115,6 +119,7 @@ impl<'c> Sidecar<'c> {
         let body = json!({
             "holder": self.config.holder,
             "ttl_ms": self.config.ttl.map(millis),
+            "metadata": ExecMetadata { exec_container: self.config.container.clone() },
             "wait_ms": millis(QUEUE_STAY),
             "await_resign": true,
         });
@@ -163,6 +168,41 @@ impl<'c> Sidecar<'c> {
         }
     }
 
+    /// When the current lease of the election expires, if there is one.
+    pub(super) async fn countdown(&self) -> Result<Option<Countdown>, RequestError> {
+        let path = match &self.config.election {
+            Some(election) => format!("/v1/exec/expiry?election={election}"),
+            None => "/v1/exec/expiry".to_owned(),
+        };
+        let expiry: LeaseExpiry = send(self.request(Method::GET, &path)).await?;
+        Ok(expiry.countdown)
+    }
+
+    /// Whether the sidecar names a leader, which may be dead.
+    pub(super) async fn knows_leader(&self) -> bool {
+        let (path, pointer) = match &self.config.election {
+            Some(election) => (format!("/v1/elections/{election}"), "/leader/holder"),
+            None => ("/".to_owned(), "/name"),
+        };
+        let state = send::<Value>(self.request(Method::GET, &path)).await;
+        state.is_ok_and(|state| state.pointer(pointer).is_some_and(|name| name != ""))
+    }
+
+    /// The request that reports a crash, or without an exit code the loss of the lease.
+    pub(super) fn failure_report(
+        &self,
+        lease: Option<&Lease>,
+        exit_code: Option<u8>,
+    ) -> RequestBuilder {
+        let body = FailureBody {
+            election: self.config.election.clone(),
+            token: lease.map(|lease| lease.token.0),
+            container: self.config.container.clone(),
+            exit_code,
+        };
+        self.request(Method::POST, "/v1/exec/failures").json(&body)
+    }
+
     async fn long_poll(
         &self,
         path: &str,
@@ -197,16 +237,24 @@ impl<'c> Sidecar<'c> {
         body: &Value,
         timeout: Duration,
     ) -> Result<T, RequestError> {
-        let url = format!("http://{}{path}", self.address());
-        let mut request = self.client.post(url).json(body).timeout(timeout);
-        if let Some(token) = &self.config.token {
-            request = request.bearer_auth(token.last_valid().expose());
-        }
-        let response = request.send().await.map_err(http_client::Error::from)?;
-        let status = response.status();
-        let body = http_client::body(response, RESPONSE_BYTES_MAX).await?;
-        parse_response(status, &body)
+        send(self.request(Method::POST, path).json(body).timeout(timeout)).await
     }
+
+    fn request(&self, method: Method, path: &str) -> RequestBuilder {
+        let url = format!("http://{}{path}", self.address());
+        let request = self.client.request(method, url).timeout(REQUEST_TIMEOUT);
+        match &self.config.token {
+            Some(token) => request.bearer_auth(token.last_valid().expose()),
+            None => request,
+        }
+    }
+}
+
+async fn send<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, RequestError> {
+    let response = request.send().await.map_err(http_client::Error::from)?;
+    let status = response.status();
+    let body = http_client::body(response, RESPONSE_BYTES_MAX).await?;
+    parse_response(status, &body)
 }
 
 fn parse_response<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Result<T, RequestError> {

@@ -32,6 +32,9 @@ pub(super) struct Record {
     pub(super) role: Role,
     /// The time since the machine's boot.
     since: Duration,
+    /// Whether `exec` has neither led nor seen a living leader. The record of an older `exec` lacks this.
+    #[serde(default)]
+    pub(super) awaits_leader: bool,
 }
 
 impl Record {
@@ -57,20 +60,38 @@ impl StateFile {
             .map_err(|_| io::Error::other("another exec uses it"))?;
 
         let has_failed = file.metadata()?.len() > 0 && read_record(&file)?.role == Role::Leading;
-        let state = Self(file);
-        state.set(if has_failed {
+        let role = if has_failed {
             Role::WaitingAfterFailure
         } else {
             Role::Waiting
+        };
+        let state = Self(file);
+        state.write(&Record {
+            role,
+            since: uptime(),
+            awaits_leader: true,
         })?;
         Ok(state)
     }
 
+    /// Publishes the start or the end of this instance's leadership.
     pub(super) fn set(&self, role: Role) -> io::Result<()> {
-        let mut record = serde_json::to_vec(&Record {
+        self.write(&Record {
             role,
             since: uptime(),
-        })?;
+            awaits_leader: false,
+        })
+    }
+
+    pub(super) fn note_living_leader(&self) -> io::Result<()> {
+        self.write(&Record {
+            awaits_leader: false,
+            ..read_record(&self.0)?
+        })
+    }
+
+    fn write(&self, record: &Record) -> io::Result<()> {
+        let mut record = serde_json::to_vec(record)?;
         record.resize(RECORD_BYTES, b' ');
         self.0.write_all_at(&record, 0)
     }

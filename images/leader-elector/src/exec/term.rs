@@ -34,13 +34,17 @@ use crate::config::ExecConfig;
 const TOKEN_VARIABLE: &str = "LEADER_TOKEN";
 /// Pause before a failed renewal is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// New followers are unready until the next renewal, so even a long lease is renewed this often.
+const RENEWAL_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The supervisor gets this part of `--kill-after` to send `SIGTERM`, before `exec` does it.
 const TAKEOVER_PARTS: u32 = 4;
 
 /// How a term has ended. No process of the command is left.
 pub(super) enum Outcome {
-    /// The command has exited with this exit code, by itself or after a request to stop.
+    /// The command has exited with this exit code, successfully or after a request to stop.
     Ended(u8),
+    /// The command has failed by itself, with this exit code.
+    Crashed(u8),
     NotStarted(StartFailure),
     /// The command was terminated, because its lease or the network was lost, or its supervisor failed.
     Lost,
@@ -290,6 +294,7 @@ impl Term {
     fn take_outcome(&mut self) -> Outcome {
         match std::mem::replace(&mut self.outcome, Outcome::Lost) {
             Outcome::Lost if self.has_stop_request => Outcome::Ended(KILLED),
+            Outcome::Ended(code) if code != 0 && !self.has_stop_request => Outcome::Crashed(code),
             outcome => outcome,
         }
     }
@@ -345,5 +350,7 @@ async fn renew_until_lost(sidecar: &Sidecar<'_>, lease: &Lease) {
 /// The pause between two renewals. `SIGTERM` comes well before the end of the lease, so renewals are more frequent
 /// than the sidecar advises. From 10 seconds on, a command survives an outage of half its lease.
 fn renewal_pause(ttl: Duration) -> Duration {
-    Duration::from_secs(1).clamp(ttl / 10, ttl / 5)
+    Duration::from_secs(1)
+        .clamp(ttl / 10, ttl / 5)
+        .min(RENEWAL_PAUSE_MAX)
 }

@@ -3,6 +3,8 @@
 mod faults;
 mod network;
 mod probe;
+mod readiness;
+mod status;
 
 use std::net::SocketAddr;
 use std::path::Path;

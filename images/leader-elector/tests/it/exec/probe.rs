@@ -1,6 +1,6 @@
 //! Tests `probe` beside a leader, a follower and a program that crashes.
 
-use testing::server::Server;
+use testing::server::{Server, respond};
 
 use super::*;
 
@@ -70,6 +70,52 @@ fn only_the_leader_is_checked_and_a_crash_makes_its_instance_unready() {
         .output()
         .unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("the program has failed"));
+}
+
+/// The tests on a Kubernetes node compare more cases with the kubelet itself.
+#[test]
+fn redirects_are_followed_and_only_a_marked_url_gets_the_host_of_the_pod() {
+    let server = Server::streaming(|request, stream| {
+        let host = request.header("host").unwrap();
+        let agent = request.header("user-agent").unwrap_or_default();
+        let (action, rest) = request.path[1..].split_once('/').unwrap();
+        let (status, location) = match action {
+            "relative" => (301, format!("/{rest}")),
+            "absolute" => (307, format!("http://{host}/{rest}")),
+            "away" => (
+                302,
+                format!("http://localhost:{}/{rest}", stream.local_addr()?.port()),
+            ),
+            "host" if host.starts_with(rest) => (200, String::new()),
+            "agent" if agent.starts_with(rest) => (200, String::new()),
+            _ => (500, String::new()),
+        };
+        respond(stream, status, &format!("Location: {location}\r\n"), "")
+    });
+    let dir = tempfile::tempdir().unwrap();
+    let state = format!("--state-file={}/state", dir.path().display());
+    let (_sidecar, address) = patient_sidecar(&[]);
+    let leader = exec(address, &[&state], "read line");
+    leader.logged(LEADS);
+
+    let hops = |count| "/relative".repeat(count) + "/host/";
+    for (path, pod_ip, expected) in [
+        ("/relative/ill/", "", false),
+        ("/absolute/ill/#pod-ip", "127.0.0.2", false),
+        ("/away/ill/", "", true),
+        (&hops(9), "", true),
+        (&hops(10), "", false),
+        ("/agent/kube-probe/1.", "", true),
+        ("/relative/host/127.0.0.1:", "127.0.0.2", true),
+        ("/absolute/host/127.0.0.2:#pod-ip", "127.0.0.2", true),
+        ("/host/[::1]:#pod-ip", "::1", true),
+        ("/host/#pod-ip", "", false),
+    ] {
+        let url = format!("--url=http://{}{path}", server.address);
+        let mut probe = child::command(BINARY, &["probe", "--timeout=20s", &state, &url]);
+        let output = probe.env("LEADER_POD_IP", pod_ip).output().unwrap();
+        assert_eq!(output.status.success(), expected, "{path}: {output:?}");
+    }
 }
 
 #[test]

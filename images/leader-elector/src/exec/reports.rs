@@ -1,0 +1,37 @@
+//! Tells the sidecar that the command has crashed or lost its lease, because `exec` has no status of its own.
+
+use std::time::Duration;
+
+use management::facts::event_lifetime;
+use reqwest::RequestBuilder;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+/// The longest time for which a report delays the release of the lease, or the exit.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The reports that are on their way.
+#[derive(Default)]
+pub(super) struct Reports(JoinSet<()>);
+
+impl Reports {
+    /// Sends a report. Retries continue in the background, because a lease is often lost while the sidecar is down.
+    pub(super) async fn send(&mut self, request: RequestBuilder) {
+        self.0.spawn(async move {
+            let _ = timeout(event_lifetime(), deliver(request)).await;
+        });
+        let all_delivered = async { while self.0.join_next().await.is_some() {} };
+        let _ = timeout(WAIT_MAX, all_delivered).await;
+    }
+}
+
+/// Any response ends the attempts, including the 404 of an older sidecar.
+async fn deliver(request: RequestBuilder) {
+    while let Some(attempt) = request.try_clone() {
+        if attempt.send().await.is_ok() {
+            return;
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
