@@ -14,7 +14,11 @@
     {{- $_ := set $application "command" (concat (list $binary "exec" "--") $application.command) }}
     {{- include "container-patterns.connect-exec" . }}
   {{- end }}
-  {{- include "container-patterns.probes" (dict "application" $application "binary" $binary "wrapsAll" .values.wrapProbes) }}
+  {{- if not .values.keepProbes }}
+    {{- include "container-patterns.probes" (dict "application" $application "binary" $binary "wrapsAll" .values.wrapProbes "version" (.state.root.Capabilities).KubeVersion) }}
+  {{- else if .values.wrapProbes }}
+    {{- fail (printf "%s.leader-elector: keepProbes and wrapProbes contradict each other; remove one" .state.key) }}
+  {{- end }}
 {{- end }}
 
 {{/* Points `exec` at the sidecar, and fails if that would refuse it. */}}

@@ -33,8 +33,8 @@
   {{- end }}
   {{- if .values.exec }}
     {{- include "container-patterns.exec" . }}
-  {{- else if .values.wrapProbes }}
-    {{- fail (printf "%s.leader-elector.wrapProbes needs `exec`, with the name of the container" .state.key) }}
+  {{- else if or .values.wrapProbes .values.keepProbes }}
+    {{- fail (printf "%s.leader-elector.%s needs `exec`, with the name of the container" .state.key (empty .values.wrapProbes | ternary "keepProbes" "wrapProbes")) }}
   {{- end }}
   {{- include "container-patterns.grant-rules" . }}
 {{- end }}

@@ -18,7 +18,7 @@
         {{- $_ := set $probe "exec" (dict "command" (concat $wrapper (list "--") $probe.exec.command)) }}
       {{- end }}
     {{- else if and $probe $.wrapsAll }}
-      {{- include "container-patterns.wrap-network-probe" (dict "application" $.application "probe" $probe "wrapper" $wrapper) }}
+      {{- include "container-patterns.wrap-network-probe" (dict "application" $.application "probe" $probe "wrapper" $wrapper "version" $.version) }}
     {{- else }}
       {{- $_ := unset $.application $key }}
     {{- end }}
@@ -43,9 +43,20 @@
   {{- $timeout := .probe.timeoutSeconds | default 1 | int }}
   {{- $flags := list (printf "--timeout=%ds" $timeout) }}
   {{- with .probe.httpGet }}
-    {{- $flags = append $flags (printf "--url=%s://%s/%s" (.scheme | default "http" | lower) $address (.path | default "" | trimPrefix "/")) }}
+    {{- $path := .path | default "" | trimPrefix "/" | splitList "#" | first }}
+    {{- if not .host }}
+      {{- /* This asks for the kubelet's Host header. An older elector ignores a fragment, but would reject a flag. */}}
+      {{- $path = printf "%s#pod-ip" $path }}
+      {{- include "container-patterns.set-variables" (list $.application (dict "LEADER_POD_IP" (dict "fieldRef" (dict "fieldPath" "status.podIP")))) }}
+    {{- end }}
+    {{- $flags = append $flags (printf "--url=%s://%s/%s" (.scheme | default "http" | lower) $address $path) }}
+    {{- $names := list }}
     {{- range .httpHeaders }}
+      {{- $names = append $names (lower .name) }}
       {{- $flags = append $flags (printf "--header=%s:%v" .name .value) }}
+    {{- end }}
+    {{- if and $.version (not (has "user-agent" $names)) }}
+      {{- $flags = append $flags (printf "--header=User-Agent:kube-probe/%s.%s" $.version.Major $.version.Minor) }}
     {{- end }}
   {{- else }}
     {{- $flags = append $flags (printf "--tcp=%s" $address) }}

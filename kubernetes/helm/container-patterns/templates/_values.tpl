@@ -6,7 +6,7 @@
       "metrics-adapter" $common
       "container-init" (merge (dict "container" "string" "process" "string") $common)
       "log-sidecar" (merge (dict "container" "string" "logDir" "string") $common)
-      "leader-elector" (merge (dict "election" "string" "exec" "string" "wrapProbes" "bool" "service" "number" "handover" "bool" "raft" "bool map") $common)
+      "leader-elector" (merge (dict "election" "string" "exec" "string" "wrapProbes" "bool" "keepProbes" "bool" "service" "number" "handover" "bool" "raft" "bool map") $common)
       "podMonitor" (dict "enabled" "bool" "labels" "map") }}
   {{- $top := dict "registry" "string" "imagePullPolicy" "string" "name" "string" "workloads" "map" }}
   {{- range keys $keys }}

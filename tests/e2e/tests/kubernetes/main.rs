@@ -12,6 +12,7 @@ mod leaders;
 mod manual;
 mod nodes;
 mod policies;
+mod probes;
 mod raft;
 mod recipes;
 mod replicas;

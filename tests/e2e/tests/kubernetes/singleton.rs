@@ -141,6 +141,27 @@ fn check(chart: &Chart, values: &str) -> Result<()> {
 }
 
 #[test]
+fn a_running_release_of_helm_4_changes_to_recreate() -> Result<()> {
+    let chart = Chart::for_each_helm()?.pop().context("Helm")?;
+    let strategy = format!("\nspec:\n  {}", block("strategy:")?);
+    let upgrade = block("helm upgrade")?.replace("RELEASE CHART", "one shop");
+    let upgrade: Vec<&str> = upgrade.split_whitespace().skip(1).collect();
+    kubernetes::test(|namespace| {
+        namespace.helm(&chart, &["install", "one", "shop", "--set=replicaCount=0"])?;
+        chart.edit("templates/deployment.yaml", |text| {
+            text.replace("\nspec:\n", &strategy)
+        })?;
+        namespace.helm(&chart, &upgrade)?;
+        namespace.helm(&chart, &["upgrade", "one", "shop"])?;
+
+        let query = "--output=jsonpath={.spec.strategy.type}";
+        let applied = namespace.kubectl(&["get", "deployment/one-shop", query])?;
+        ensure!(applied.trim() == "Recreate", "{applied}");
+        Ok(())
+    })
+}
+
+#[test]
 fn with_the_probes_of_helm_create() -> Result<()> {
     check(
         Chart::for_each_helm()?.first().context("Helm")?,

@@ -46,7 +46,7 @@ fn probes_pass_on_followers() {
     let command = &json!({"exec": {"command": ["check"]}, "initialDelaySeconds": 5});
     let wrapped = &json!({"exec": {"command": [BINARY, "probe", "own"]}});
     let tcp = &json!({"tcpSocket": {"port": 80}, "periodSeconds": 2, "failureThreshold": 30});
-    let http = &json!({"httpGet": {"port": "web", "scheme": "HTTPS", "path": "up", "httpHeaders": [{"name": "A", "value": "$(B)"}]}});
+    let http = &json!({"httpGet": {"port": "web", "scheme": "HTTPS", "path": "up", "httpHeaders": [{"name": "A", "value": "$(B)"}, {"name": "user-agent", "value": "own"}]}});
     for chart in charts() {
         assert_eq!(
             rendered_probes(&chart, [command; 3], false),
@@ -69,9 +69,36 @@ fn probes_pass_on_followers() {
             [
                 "probe --timeout=1s --tcp=127.0.0.1:80",
                 "probe --startup=65s -- check",
-                "probe --ready --timeout=1s --url=https://127.0.0.1:8443/up --header=A:$$(B)"
+                "probe --ready --timeout=1s --url=https://127.0.0.1:8443/up#pod-ip --header=A:$$(B) --header=user-agent:own"
             ]
         );
+    }
+}
+
+#[test]
+fn keep_probes_leaves_all_probes_as_written() {
+    let probes = [
+        ("startupProbe", json!({"httpGet": {"port": 80}})),
+        ("livenessProbe", json!({"exec": {"command": ["alive"]}})),
+        ("readinessProbe", json!({"exec": {"command": ["ready"]}})),
+    ];
+    let mut workload = workload("Deployment");
+    for (key, probe) in &probes {
+        workload["spec"]["template"]["spec"]["containers"][1][key] = probe.clone();
+    }
+    let values =
+        |others: &str| format!("sidecars: {{leader-elector: {{keepProbes: true, {others}}}}}");
+    for chart in charts() {
+        chart.set_workload(&workload.to_string()).unwrap();
+        let objects = render(&chart, "one", &values("exec: beat"));
+        let beat = container(pod(&objects, "Deployment"), "beat");
+        assert_eq!(beat["command"][0], BINARY);
+        for (key, probe) in &probes {
+            assert_eq!(&beat[key], probe);
+        }
+
+        assert!(error(&chart, &values("")).contains("keepProbes needs `exec`"));
+        assert!(error(&chart, &values("exec: beat, wrapProbes: true")).contains("remove one"));
     }
 }
 
