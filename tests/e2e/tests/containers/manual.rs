@@ -66,7 +66,13 @@ fn one_of_three_crons_runs() -> Result<()> {
     reader.save_files_of(GUIDE)?;
     reader.run(
         "sed 's/cron, -f/sleep, 10m/' cron.yml > compose.yml
-         mkdir api; openssl rand -hex 16 > api/token; chmod -R a+rX api; docker compose up -d --scale cron=3",
+         mkdir api; openssl rand -hex 16 > api/token; chmod -R a+rX api; docker compose up -d",
+    )?;
+    reader.wait_for(RUNNING, "1")?;
+    reader.wait_for("docker compose ps -q cron | wc -l", "3")?;
+    reader.run(
+        "leader=$(docker compose exec -T elector /leader-elector ctl status | grep -oP 'container \\K[0-9a-f]{12}')
+         docker top $leader -o pid,comm | grep sleep && docker stop $leader",
     )?;
     reader.wait_for(RUNNING, "1")?;
 
@@ -75,7 +81,6 @@ fn one_of_three_crons_runs() -> Result<()> {
         counts.lines().all(|count| count == "0" || count == "1"),
         "{counts}"
     );
-    reader.run("for id in $(docker compose ps -q cron); do if docker top $id -o pid,comm | grep -q sleep; then docker stop $id; break; fi; done")?;
     reader.wait_for(RUNNING, "1")
 }
 
