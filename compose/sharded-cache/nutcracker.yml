@@ -2,6 +2,7 @@
 # The servers behind memcached and Redis, in the format of nutcracker (twemproxy).
 
 # A cache may lose keys, so a dead server is ejected and the others take over its keys.
+# Old and deleted values can then return; docs/ambassador-proxy/memcached.md has pools that prevent that.
 cache:
   listen: 127.0.0.1:11211
   # The default, fnv1a_64, puts nearly all keys that end with consecutive numbers on one server.

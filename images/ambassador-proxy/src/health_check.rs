@@ -5,6 +5,7 @@
 //! server gets.
 
 mod replica;
+mod silence;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use tracing::{debug, info};
 
 use crate::access::ServerError;
 use crate::server_link::is_about_tls;
-use crate::session::{Role, Target};
+use crate::session::{Reply, Role, Target};
 use crate::workers::{ServedPool, Workers};
 
 /// Minimum time between the starts of two checks of a server.
@@ -94,6 +95,12 @@ async fn watch_server(workers: Arc<Workers>, pool: ServedPool, index: ServerInde
             query_version(&pool, index, rounds).await;
         } else if link.is_failing() {
             check_failing(&pool, index, rounds).await;
+        } else if pool.conf.passthrough {
+            tokio::select! {
+                () = link.check_wanted.notified() => {}
+                error = silence::detect_hang(&pool, index) => link.note_error(&error),
+            }
+            continue;
         } else {
             let is_old = pool.conf.protocol == Protocol::Memcache
                 && server.version() < Some(Version::META_SET);
@@ -246,6 +253,11 @@ pub(crate) async fn replies_now(pool: &ServedPool) -> bool {
     tasks.join_all().await.contains(&true)
 }
 
+/// Whether a server passes the health check of a pool, to which it need not belong yet.
+pub(crate) async fn passes(target: Target<'_>, conf: &PoolConfig) -> bool {
+    exchange(target, conf, Probe::Ping).await.is_ok()
+}
+
 fn target(pool: &ServedPool, index: ServerIndex) -> Target<'_> {
     Target {
         address: &pool.health.servers[index].address,
@@ -282,6 +294,11 @@ async fn exchange(
     match probe {
         Probe::Ping => {
             let [reply] = session.query([&["PING"]]).await?;
+            let is_locked = matches!(&reply, Reply::Error(text) if text.starts_with("NOAUTH") || text.starts_with("NOPERM"));
+            if conf.passthrough && is_locked {
+                // The server works, and clients may have credentials that the proxy lacks.
+                return Ok(String::new());
+            }
             Ok(reply.checked()?.text().to_owned())
         }
         Probe::Version => {

@@ -1,5 +1,7 @@
 //! Loads the configuration file again and gives its pools to the running workers.
 
+mod replacement;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,7 +11,7 @@ use tracing::{debug, warn};
 
 use crate::config::args::Args;
 use crate::config::{Config, Pools, lint};
-use crate::workers::Workers;
+use crate::workers::{ServedPool, Workers};
 use crate::{addresses, discovery, health_check};
 
 /// Reads the configuration file, and serves its pools instead of the present ones.
@@ -28,28 +30,31 @@ pub(crate) async fn reload(
     let pools = discovery::prepare(pools, &workers.pools()).await;
     // Without this, requests to servers with new host names would fail until the names are looked up.
     let _resolved_names = addresses::resolve_new_names(&pools).await;
-    let mut empty_pools = Vec::new();
-    for old in workers
-        .pools()
-        .into_iter()
-        .filter(|old| !health_check::has_replied(old))
-    {
+    let mut exempt_pools = Vec::new();
+    for old in workers.pools() {
         let new = pools
             .iter()
             .find(|new| new.configured.name == old.conf.name);
-        if new.is_some_and(|new| old.source.moved_share(new) > moved_max)
-            && !health_check::replies_now(&old).await
+        if let Some(new) = new
+            && old.source.moved_share(new) > moved_max
+            && (is_empty(&old).await
+                || replacement::other_moved_share(&old.source, new).await <= moved_max)
         {
-            empty_pools.push(old.conf.name.clone());
+            exempt_pools.push(old.conf.name.clone());
         }
     }
     let reload =
-        tokio::task::spawn_blocking(move || workers.reload(pools, moved_max, &empty_pools));
+        tokio::task::spawn_blocking(move || workers.reload(pools, moved_max, &exempt_pools));
     let report = reload.await??;
     Ok(Reloaded {
         report: json!(report),
         ..Reloaded::default()
     })
+}
+
+/// Whether a pool has no keys to move, because none of its servers has ever replied.
+async fn is_empty(pool: &ServedPool) -> bool {
+    !health_check::has_replied(pool) && !health_check::replies_now(pool).await
 }
 
 /// Logs the settings that may not do what the user wants.

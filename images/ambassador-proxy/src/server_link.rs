@@ -266,7 +266,7 @@ impl ServerHooks for ServerLink {
         self.requests.record(
             Setback::Failed,
             "replied with an error",
-            &String::from_utf8_lossy(reply[1..].trim_ascii_end()),
+            &String::from_utf8_lossy(reply.strip_prefix(b"-").unwrap_or(reply).trim_ascii_end()),
             remedy,
         );
     }

@@ -97,6 +97,11 @@ impl Target<'_> {
         Ok(session)
     }
 
+    /// Whether anything listens at the address, even a server that hangs.
+    pub(crate) async fn accepts_connections(self) -> bool {
+        self.connect().await.is_ok()
+    }
+
     /// Replaces the error of a connection that the server has closed, if the reason is that the server expects TLS.
     pub(crate) async fn explain(self, error: ServerError) -> ServerError {
         if error.is_closed_connection() && self.access.tls.is_none() && self.speaks_tls().await {

@@ -43,6 +43,8 @@ struct ServingState {
     pools: Vec<ServedPool>,
     /// Whether new clients are accepted.
     accepts_clients: bool,
+    /// The [`ReloadReport::moved_share`] of the last reload that changed a pool.
+    last_moved_share: Vec<(String, f64)>,
 }
 
 /// Result of a reload, for the reply of the management interface.
@@ -54,6 +56,9 @@ pub(crate) struct ReloadReport {
     pub removed: Vec<String>,
     /// Names of the other pools, each with the share of its keys that have another server now, from 0 to 1.
     pub moved_share: Vec<(String, f64)>,
+    /// If an earlier reload, such as the automatic one, has already applied these pools: its `moved_share`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub earlier_moved_share: Vec<(String, f64)>,
 }
 
 /// Why pools cannot be served. After a failed reload, the old ones are still served.
@@ -63,7 +68,8 @@ pub(crate) enum ReloadError {
     #[error(
         "pool {pool}: the new configuration would move {:.1} % of the keys to other servers, more \
          than the limit of {:.1} % (--reload-moved-max); to apply it anyway, run `ctl reload --force` or send POST \
-         /mgmt/v1/reload?force=true",
+         /mgmt/v1/reload?force=true; replacing a dead server needs no force if its name and weight stay, its old \
+         address accepts no connection, and its new one replies",
         .share * 100.0,
         .limit * 100.0
     )]
@@ -124,6 +130,7 @@ impl Workers {
         let state = ServingState {
             pools: Vec::new(),
             accepts_clients: true,
+            last_moved_share: Vec::new(),
         };
         let workers = Workers {
             handles,
@@ -158,7 +165,8 @@ impl Workers {
         MonotonicMs::after_origin(self.clock.elapsed())
     }
 
-    /// Serves these pools and no others, and waits until all workers do so. The `empty_pools` have no keys to move.
+    /// Serves these pools and no others, and waits until all workers do so. `moved_max` does not apply to the
+    /// `exempt_pools`.
     ///
     /// # Errors
     /// A pool would move a larger share of its keys than `moved_max`, or the address of a new pool cannot be bound. The
@@ -167,7 +175,7 @@ impl Workers {
         &self,
         pools: Vec<PoolSource>,
         moved_max: f64,
-        empty_pools: &[String],
+        exempt_pools: &[String],
     ) -> Result<ReloadReport, ReloadError> {
         let old_pools = self.pools();
         let mut report = ReloadReport::default();
@@ -178,7 +186,7 @@ impl Workers {
                 continue;
             };
             let share = old.source.moved_share(source);
-            if share > moved_max && !empty_pools.contains(&pool.name) {
+            if share > moved_max && !exempt_pools.contains(&pool.name) {
                 return Err(ReloadError::MovesTooMuch {
                     pool: pool.name.clone(),
                     share,
@@ -195,7 +203,19 @@ impl Workers {
         }
 
         let listeners = self.bind_missing_listeners(&pools, &old_pools)?;
-        let receivers = self.send_pools(&mut self.state.lock(), pools, listeners);
+        let old_configs = old_pools.iter().map(|old| &old.source.configured);
+        let is_unchanged = old_configs.eq(pools.iter().map(|new| &new.configured));
+        let mut state = self.state.lock();
+        if is_unchanged {
+            report
+                .earlier_moved_share
+                .clone_from(&state.last_moved_share);
+        } else {
+            state.last_moved_share.clone_from(&report.moved_share);
+        }
+        let receivers = self.send_pools(&mut state, pools, listeners);
+        drop(state);
+
         for done in receivers {
             // An error means that the worker has stopped. The process then exits anyway.
             let _ = done.recv();
@@ -302,10 +322,13 @@ impl Workers {
             let connections = pool.conf.server_connections as usize;
             let mut listeners = listeners.filter(|_| state.accepts_clients);
             for (index, plans) in per_worker.iter_mut().enumerate() {
+                let mut other_counters = pool.counters.clone();
+                let counters = other_counters.remove(index);
                 let plan = PoolPlan {
                     conf: Arc::clone(&pool.conf),
                     health: Arc::clone(&pool.health),
-                    counters: Arc::clone(&pool.counters[index]),
+                    counters,
+                    other_counters,
                     latency: Some(pool.latency.histogram().clone()),
                     connections_per_server: connections_of_worker(connections, workers, index),
                 };

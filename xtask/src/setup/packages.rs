@@ -82,7 +82,17 @@ pub(super) const TESTS: &[Package] = &[
     package("libmemcached-tools", Program("memccapable")),
     package("nodejs", Program("node")),
     package("php-cli", Program("php")),
+    package("php-memcache", Succeeds("php", &["--ri", "memcache"])),
+    package("php-memcached", Succeeds("php", &["--ri", "memcached"])),
     package("php-redis", Succeeds("php", &["--ri", "redis"])),
+    package(
+        "python3-memcache",
+        Succeeds("/usr/bin/python3", &["-c", "import memcache"]),
+    ),
+    package(
+        "python3-pylibmc",
+        Succeeds("/usr/bin/python3", &["-c", "import pylibmc"]),
+    ),
     package("ruby-redis", Succeeds("ruby", &["-e", "require 'redis'"])),
     // The tools that the images replace, as references.
     program("catatonit"),

@@ -45,9 +45,15 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
             refuse(key, &in_this_pool(key), expected);
         }
     }
-    if is_redis && pool.flush_all {
-        let expected = "this key only in memcached pools";
-        refuse("flush_all", &in_this_pool("flush_all"), expected);
+    let memcached_keys = [
+        ("flush_all", pool.flush_all),
+        ("miss_on_read_error", pool.miss_on_read_error),
+    ];
+    for (key, is_set) in memcached_keys {
+        if is_set && is_redis {
+            let expected = "this key only in memcached pools";
+            refuse(key, &in_this_pool(key), expected);
+        }
     }
 
     if pool.redis_auth.is_some() {

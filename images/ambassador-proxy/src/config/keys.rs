@@ -107,6 +107,8 @@ pool_keys! {
     resp3: Flag => resp3,
     /// Allow memcached's `flush_all`, which empties all servers.
     flush_all: Flag => flush_all,
+    /// Report a failed memcached read as a miss instead of an error. Meant for caches, not for sessions.
+    miss_on_read_error: Flag => miss_on_read_error,
     /// Maximum request size, in bytes or with a unit (`K`, `M`, `G`). A larger request closes the connection.
     request_max: Bytes<REQUEST_MAX_MIN, { u64::MAX }> => request_max,
     /// Maximum number of dedicated server connections for `WATCH`, blocking commands, subscriptions and `passthrough`.
@@ -134,8 +136,9 @@ pool_keys! {
     sentinel_user: Option<String>,
     /// File with the Sentinels' password. Defaults to the servers' password.
     sentinel_password_file: Option<FilePath>,
-/// File with the password required from clients, instead of `redis_auth`. A second line has a second valid password.
-pub(super) client_password_file: Option<FilePath>,
+    /// File with the password required from clients. Unlike `redis_auth`, it is not sent to the servers. A second line
+    /// has a second valid password.
+    pub(super) client_password_file: Option<FilePath>,
     /// ACL user for `server_password_file`.
     server_user: Option<String>,
     /// File with the servers' password, reread for each new connection. Clients then need no password.

@@ -5,7 +5,7 @@ use std::fs;
 use testing::redis::Redis;
 use testing::{Signal, http};
 
-use crate::support::{Authority, Client, Proxy, free_port, request, run, wait_until};
+use crate::support::{Authority, Client, Proxy, Server, free_port, request, run, wait_until};
 
 const OK: &str = "+OK\r\n";
 const PASSTHROUGH: &str = "passthrough: true";
@@ -117,6 +117,41 @@ fn a_shutdown_waits_for_a_slow_command_but_not_for_blocked_clients() {
     redis.query(&["client", "unpause"]);
     assert_eq!(slow.rest(), b":1\r\n");
     wait_until("the proxy has exited", || proxy.child.log_ended());
+}
+
+#[test]
+fn a_hung_server_is_told_from_a_blocked_client_and_a_refused_login() {
+    let [hung, healthy] = std::array::from_fn(|_| {
+        let server = Server::redis(&["--requirepass", "secret"]);
+        let port = free_port();
+        let proxy = Proxy::start(
+            &pool(port, server.port, &format!("{PASSTHROUGH}, timeout: 30s")),
+            &[],
+        );
+        let mut client = Client::connect(port);
+        assert!(client.query(&["AUTH", "wrong"]).starts_with('-'));
+        assert_eq!(client.query(&["AUTH", "secret"]), OK);
+        client.send(b"BLPOP jobs 0\r\n");
+        (server, proxy, client)
+    });
+
+    let (server, proxy, _client) = hung;
+    server.freeze();
+    proxy.wait_for_status(&["1 of 1 failing", "timed out"]);
+    server.thaw();
+    proxy.wait_for_log(&["server recovered"]);
+
+    let (server, proxy, mut client) = healthy;
+    let mut direct = server.client();
+    direct.query(&["AUTH", "secret"]);
+    wait_until("the silent server was checked", || {
+        direct
+            .query(&["INFO", "commandstats"])
+            .contains("cmdstat_ping")
+    });
+    direct.query(&["RPUSH", "jobs", "one"]);
+    assert!(client.resp().unwrap().ends_with(b"one\r\n"));
+    assert!(!proxy.has_logged(0, &["failing"]), "{}", proxy.log());
 }
 
 #[test]

@@ -158,6 +158,8 @@ pub struct PoolConfig {
     pub resp3: bool,
     /// Whether memcached's command `flush_all` is sent to all servers. Otherwise it is refused.
     pub flush_all: bool,
+    /// Whether a memcached read that fails gets the reply for a miss instead of an error.
+    pub miss_on_read_error: bool,
     /// Longest request of a client, in bytes.
     pub request_max: u64,
     /// Maximum number of dedicated server connections, across all workers.
@@ -308,6 +310,7 @@ impl Default for PoolConfig {
             eject_mode: EjectMode::Remap,
             resp3: true,
             flush_all: false,
+            miss_on_read_error: false,
             request_max: 1 << 30,
             own_connections: 4096,
             split_transactions: false,

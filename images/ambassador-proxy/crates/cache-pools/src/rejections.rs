@@ -77,7 +77,10 @@ impl Remedy {
             Self::AclUser => {
                 "give this user a pool with its own server_user or, with one server, set passthrough: true"
             }
-            Self::TextProtocol => "configure the client for memcached's text or meta protocol",
+            Self::TextProtocol => {
+                "configure the client for memcached's text or meta protocol: memcached.sess_binary_protocol=Off for \
+                 PHP sessions, protocol: :meta for Dalli and Rails, binary=False for pylibmc"
+            }
         }
     }
 

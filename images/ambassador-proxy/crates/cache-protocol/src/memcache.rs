@@ -6,8 +6,10 @@
 //! the replies to those. Which lines are refused depends on the version: memcached 1.6.40 has a new parser. So the
 //! proxy sends a command with a value only if all versions accept its line and read it in the same way.
 
+mod miss;
 mod replies;
 
+pub use miss::miss_reply;
 pub use replies::{ReplyKind, ReplyScan, is_error};
 
 use crate::{BULK_BYTES_MAX, LINE_BYTES_MAX, ProtocolError, REPLY_LINE_BYTES_MAX};

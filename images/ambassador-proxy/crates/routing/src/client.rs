@@ -2,6 +2,7 @@
 
 mod backlog;
 pub(crate) mod flow;
+pub(crate) mod misses;
 pub(crate) mod replies;
 pub(crate) mod session;
 pub(crate) mod shards;

@@ -126,7 +126,7 @@ pub(crate) fn fail_by_closing(client: &mut Client, upstreams: &mut Upstreams, se
     disconnect(client, upstreams);
 }
 
-/// Takes an error in place of a server's reply. If a part of that reply was sent, the client is disconnected.
+/// Takes an error or a miss in place of a server's reply. If a part of that reply was sent, the client is disconnected.
 pub(crate) fn fail_with(
     client: &mut Client,
     upstreams: &mut Upstreams,
@@ -134,6 +134,9 @@ pub(crate) fn fail_with(
     error: &[u8],
 ) {
     upstreams.pool_stats(client.pool).forward_error.add(1);
+    if client.replies.fail_as_miss(expected) {
+        return;
+    }
     let ExpectedReply { seq, fragment, .. } = expected;
     if fragment != WHOLE {
         client.replies.fragment_failed(seq, fragment, error);

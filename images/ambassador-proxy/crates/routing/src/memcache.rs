@@ -1,19 +1,22 @@
 //! Handles the requests of memcached clients: sends each to its servers, or replies with an error.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cache_pools::rejections::Remedy;
 use cache_protocol::ProtocolError;
 use cache_protocol::Span;
-use cache_protocol::memcache::{Line, ReplyKind, Verb};
+use cache_protocol::memcache::{Line, ReplyKind, Verb, miss_reply};
 
 use crate::client::Client;
+use crate::client::misses::Miss;
 use crate::client::replies::CloseState;
 use crate::connection::upstreams::Upstreams;
 use crate::ejection::Version;
 use crate::forward::{
     close_without_reply, fail, forward_to, note_rejection, refuse_bytes, send_fragments,
-    send_to_all, sender,
+    send_merged, send_to_all, sender,
 };
 use crate::pool::PLACEHOLDER;
 use crate::state::fragments::{Merge, MergedReply};
@@ -55,6 +58,7 @@ fn handle_line(
     let kind = reply_kind(line.verb);
     // Since version 1.6.40, memcached does not accept spaces before a command.
     let request = frame.trim_ascii_start();
+    prepare_miss(client, upstreams, line, request);
     match line.verb {
         Verb::Get | Verb::GetAndTouch if keys.len() > 1 => {
             split(client, upstreams, frame, request, keys);
@@ -73,7 +77,10 @@ fn handle_line(
             let request = b"delete noreply 0\r\n";
             forward(client, upstreams, b"noreply", request, kind, false);
         }
-        Verb::Version => forward(client, upstreams, PLACEHOLDER, request, kind, false),
+        Verb::Version if upstreams.pool(client.pool).strict => {
+            forward(client, upstreams, PLACEHOLDER, request, kind, false);
+        }
+        Verb::Version => query_version(client, upstreams, request),
         Verb::MetaNop => client.replies.reply_locally(b"MN\r\n"),
         Verb::FlushAll if upstreams.pool(client.pool).plan.conf.flush_all => {
             let servers: Vec<ServerIndex> = upstreams.pool(client.pool).primaries().collect();
@@ -99,6 +106,53 @@ fn handle_line(
             reply_locally(client, line.noreply, format!("{error}\r\n").as_bytes());
         }
     }
+}
+
+/// Decides whether a failure of this request is reported as a miss.
+///
+/// For a quiet `mg`, that needs no setting. An error line names no key, and clients such as Dalli take it for the end
+/// of the batch. They then read the remaining values as the replies to later requests.
+#[inline]
+fn prepare_miss(client: &mut Client, upstreams: &mut Upstreams, line: Line, request: &[u8]) {
+    let all_reads_miss = upstreams.pool(client.pool).plan.conf.miss_on_read_error;
+    let is_quiet = line.verb == Verb::Meta { quiet: true };
+    if (all_reads_miss || is_quiet)
+        && let Some(reply) = miss_reply(line, request)
+    {
+        client.replies.miss_if_next_fails(Miss {
+            reply,
+            prevents_streaming: all_reads_miss,
+        });
+    }
+}
+
+/// Sends `version` to all servers that are not ejected. Libraries send it on each new connection, so it must not depend
+/// on one server. Health checks send it too, so it must fail if no server works.
+fn query_version(client: &mut Client, upstreams: &mut Upstreams, request: &[u8]) {
+    let pool = upstreams.pool(client.pool);
+    let Ok(servers) = pool.live_servers() else {
+        // The client gets the same error as for any key.
+        return forward(
+            client,
+            upstreams,
+            PLACEHOLDER,
+            request,
+            ReplyKind::Line,
+            false,
+        );
+    };
+    for &server in &servers {
+        client.shards.add(Ok(server));
+    }
+
+    let merged = MergedReply::new(
+        Merge::Version,
+        pool.plan.conf.compat,
+        servers.len() as u16,
+        Vec::new(),
+    );
+    let seq = client.replies.expect_merged(merged);
+    send_merged(client, upstreams, &servers, request, Some(seq));
 }
 
 /// Closes the connection as nutcracker does.
@@ -221,7 +275,7 @@ fn split(
     upstreams.finish_fragments(client.pool, plan);
 }
 
-/// The statistics of a pool, as a reply to memcached's command `stats`.
+/// The statistics of a pool over all workers, as a reply to memcached's command `stats`.
 fn stats(upstreams: &mut Upstreams, pool: PoolIndex) -> String {
     let pool = upstreams.pool(pool);
     let mut out = format!(
@@ -229,18 +283,18 @@ fn stats(upstreams: &mut Upstreams, pool: PoolIndex) -> String {
         std::process::id(),
         env!("CARGO_PKG_VERSION"),
         pool.plan.conf.name,
-        pool.clients,
+        pool.plan.health.clients.load(Relaxed),
     );
-    for (server, stats) in pool
-        .plan
-        .conf
-        .servers
-        .iter()
-        .zip(&pool.plan.counters.servers)
-    {
+    for (index, server) in pool.plan.conf.servers.iter_enumerated() {
+        let mut requests = 0;
+        let mut responses = 0;
+        for worker in pool.plan.other_counters.iter().chain([&pool.plan.counters]) {
+            requests += worker.servers[index].requests.get();
+            responses += worker.servers[index].responses.get();
+        }
         let label = &server.label;
-        out += &format!("STAT {label}:requests {}\r\n", stats.requests.get());
-        out += &format!("STAT {label}:responses {}\r\n", stats.responses.get());
+        out += &format!("STAT {label}:requests {requests}\r\n");
+        out += &format!("STAT {label}:responses {responses}\r\n");
     }
     out + "END\r\n"
 }

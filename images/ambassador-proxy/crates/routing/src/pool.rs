@@ -42,6 +42,8 @@ pub struct PoolPlan {
     pub health: Arc<PoolHealth>,
     /// The counters of this worker for the pool.
     pub counters: Arc<PoolCounters>,
+    /// The counters of the other workers, which this one only reads.
+    pub other_counters: Vec<Arc<PoolCounters>>,
     /// Gets the latency of a sample of the requests, in seconds. All workers share this.
     pub latency: Option<prometheus::Histogram>,
     /// How many connections to each server this worker may use for ordinary requests, at least 1.

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::misses::{Miss, Misses};
 use crate::config::Compat;
 use crate::memory::buffer::Buffer;
 use crate::state::fragments::{Merge, MergedReply};
@@ -61,6 +62,7 @@ pub(crate) struct ReplyQueue {
     small_reply_count: u32,
     /// Bytes of replies in a [`Slot::Large`] or a [`Slot::Merged`].
     slot_bytes: usize,
+    misses: Misses,
 }
 
 impl ReplyQueue {
@@ -103,6 +105,31 @@ impl ReplyQueue {
         self.closes_on_failure = Some(self.next_seq());
     }
 
+    /// Replies with `miss` if the next request fails.
+    #[inline]
+    pub(crate) fn miss_if_next_fails(&mut self, miss: Miss) {
+        self.misses.push(self.next_seq(), miss);
+    }
+
+    /// Takes a miss in place of a server's reply, if the request has one. Returns whether it did.
+    pub(crate) fn fail_as_miss(&mut self, expected: ExpectedReply) -> bool {
+        let ExpectedReply { seq, fragment, .. } = expected;
+        let Some(reply) = self.misses.get(seq).map(|miss| miss.reply.clone()) else {
+            return false;
+        };
+        if self.has_started(seq) {
+            return false;
+        }
+
+        self.restart(expected);
+        if fragment == WHOLE {
+            self.reply(seq, &reply);
+        } else {
+            self.fragment(seq, fragment, &reply, true);
+        }
+        true
+    }
+
     /// Frees the capacity of empty buffers above `keep_bytes`.
     pub(crate) fn shrink(&mut self, keep_bytes: usize) {
         if self.out.is_empty() {
@@ -111,6 +138,7 @@ impl ReplyQueue {
         if self.slots.is_empty() {
             self.slots.shrink_to(keep_bytes / size_of::<Slot>());
             self.small_replies.shrink_to(keep_bytes);
+            self.misses = Misses::default();
         }
     }
 
@@ -138,10 +166,10 @@ impl ReplyQueue {
         self.slots.iter().map(missing).sum()
     }
 
-    /// Bytes of replies that wait for earlier ones.
+    /// Bytes of replies that wait for earlier ones, and of the misses that may replace replies.
     #[inline]
     pub(crate) fn waiting_bytes(&self) -> usize {
-        self.small_replies.len() + self.slot_bytes
+        self.small_replies.len() + self.slot_bytes + self.misses.bytes()
     }
 
     /// Whether the connection is closed as soon as the present output was sent.
@@ -254,7 +282,7 @@ impl ReplyQueue {
 
     /// Takes the next piece of the large reply to request `seq`. `last` marks the final piece.
     pub(crate) fn reply_piece(&mut self, seq: u64, piece: &[u8], last: bool) {
-        if seq == self.first_seq {
+        if seq == self.first_seq && !self.misses.prevents_streaming(seq) {
             let Some(front) = self.slots.front_mut() else {
                 return;
             };
@@ -281,6 +309,9 @@ impl ReplyQueue {
             }
         }
         self.slot_bytes += piece.len();
+        if last && seq == self.first_seq {
+            self.send_ready_replies();
+        }
     }
 
     /// Takes the next piece of a server's reply to one fragment of request `seq`. `last` marks this server's final
@@ -290,7 +321,7 @@ impl ReplyQueue {
             return;
         };
         merged.take(fragment, piece);
-        let all_complete = last && merged.fragment_done();
+        let all_complete = last && (merged.fragment_done() || merged.version().is_some());
         self.slot_bytes += piece.len();
         if all_complete {
             self.merge_fragments(seq);
@@ -357,7 +388,8 @@ impl ReplyQueue {
 
     /// Whether request `seq` can succeed although one of the servers that it waits for is lost.
     pub(crate) fn survives_lost_server(&mut self, seq: u64) -> bool {
-        matches!(self.slot(seq), Some(Slot::Merged(merged)) if merged.survives_lost_server())
+        self.misses.get(seq).is_some()
+            || matches!(self.slot(seq), Some(Slot::Merged(merged)) if merged.survives_lost_server())
     }
 
     /// Whether a part of the reply to request `seq` was sent to the client already.
@@ -365,7 +397,7 @@ impl ReplyQueue {
         matches!(self.slot(seq), Some(Slot::Streaming))
     }
 
-    /// Discards the stored beginning of a reply, because another server will send all of it.
+    /// Discards the stored beginning of a reply, because another reply replaces it.
     pub(crate) fn restart(&mut self, expected: ExpectedReply) {
         let Some(slot) = self.slot(expected.seq) else {
             return;
@@ -389,6 +421,7 @@ impl ReplyQueue {
         self.small_replies = Vec::new();
         self.small_reply_count = 0;
         self.slot_bytes = 0;
+        self.misses = Misses::default();
         self.end(CloseState::AfterReplies);
     }
 
@@ -402,6 +435,9 @@ impl ReplyQueue {
                     self.small_reply_count -= 1;
                 }
                 Slot::Large { bytes, is_complete } => {
+                    if !*is_complete && self.misses.prevents_streaming(self.first_seq) {
+                        break;
+                    }
                     self.out.extend(bytes);
                     self.slot_bytes -= bytes.len();
                     if !*is_complete {
@@ -414,6 +450,7 @@ impl ReplyQueue {
             self.slots.pop_front();
             self.first_seq += 1;
         }
+        self.misses.forget_before(self.first_seq);
         if self.small_reply_count == 0 {
             if self.small_replies.capacity() > SMALL_REPLIES_KEEP_BYTES {
                 self.small_replies = Vec::new();
@@ -423,6 +460,7 @@ impl ReplyQueue {
         }
         if self.slots.is_empty() && self.slots.capacity() > SLOTS_KEEP {
             self.slots = VecDeque::new();
+            self.misses = Misses::default();
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::limits::{OUT_BYTES_HIGH, OUT_BYTES_LOW, REPLY_PIECE_BYTES};
 use crate::redis::command_discovery;
 use crate::state::continuity::RunId;
 use crate::state::ownership::Purpose;
-use crate::state::request::{ClientId, WHOLE};
+use crate::state::request::{ClientId, ExpectedReply, WHOLE};
 use crate::table::{ClientIndex, UpstreamIndex};
 
 /// Reply to the command `mn`, which the proxy adds to each quiet meta command. The client has not sent
@@ -423,7 +423,15 @@ impl Core {
             if pending.kind == ReplyKind::MetaQuiet && piece.last {
                 bytes = bytes.strip_suffix(END_MARK).unwrap_or(bytes);
             }
-            if fragment != WHOLE {
+            let is_server_error = pending.kind != ReplyKind::Line
+                && piece.first
+                && piece.last
+                && bytes.starts_with(b"SERVER_ERROR");
+            let expected = ExpectedReply::new(seq, fragment, pending.kind);
+            if is_server_error && client.replies.fail_as_miss(expected) {
+                up.server.hooks.could_not_serve(bytes);
+                self.upstreams.pool_stats(client.pool).forward_error.add(1);
+            } else if fragment != WHOLE {
                 client.replies.fragment(seq, fragment, bytes, piece.last);
             } else if piece.first && piece.last {
                 client.replies.reply(seq, bytes);

@@ -330,6 +330,7 @@ impl World {
                 self.servers.entry(server.label.clone()).or_insert_with(new);
             }
             self.plans.push(PoolPlan {
+                other_counters: Vec::new(),
                 latency: None,
                 connections_per_server: conf.server_connections as usize,
                 conf: Arc::new(conf),

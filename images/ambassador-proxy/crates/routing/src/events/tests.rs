@@ -24,6 +24,7 @@ fn scenarios() {
         include_str!("testdata/passthrough.txt"),
         include_str!("testdata/pipelines.txt"),
         include_str!("testdata/shards.txt"),
+        include_str!("testdata/misses.txt"),
     );
     let mut broken = Vec::new();
     for scenario in text.split("=== ").skip(1) {

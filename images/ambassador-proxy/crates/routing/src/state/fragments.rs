@@ -21,6 +21,8 @@ pub(crate) enum Merge {
     AllOk,
     /// Puts the values of memcached in the order of the keys.
     Values,
+    /// Takes the first successful reply to memcached's `version`, without waiting for the other servers.
+    Version,
     /// Takes the least of each byte. For commands that go to all servers, which give the same reply,
     /// except that `SCRIPT EXISTS` gets a `0` from servers without the script. The `0` then wins.
     Least,
@@ -195,6 +197,16 @@ impl MergedReply {
         self.missing_replies == 0
     }
 
+    /// The reply that completes a [`Merge::Version`], if a server has sent it.
+    #[inline]
+    pub(crate) fn version(&self) -> Option<&[u8]> {
+        if self.merge != Merge::Version {
+            return None;
+        }
+        let mut replies = self.fragments.iter().map(|it| it.bytes.as_slice());
+        replies.find(|reply| reply.starts_with(b"VERSION"))
+    }
+
     /// Takes an error in place of the reply of one server. For most merges, the first error is the reply for the
     /// client.
     pub(crate) fn fail(&mut self, fragment: u16, error: &[u8]) {
@@ -209,6 +221,11 @@ impl MergedReply {
 
     /// Appends the merged reply to `out`. Returns whether the connection is to be closed after it.
     pub(crate) fn merge(&mut self, out: &mut Vec<u8>) -> bool {
+        if let Some(version) = self.version() {
+            out.extend_from_slice(version);
+            return false;
+        }
+
         let previous_length = out.len();
         if self.merge == Merge::LeastOfWorking && self.fragments.iter().any(Fragment::works) {
             self.fragments.retain(Fragment::works);
@@ -228,7 +245,7 @@ impl MergedReply {
                 }
                 Merge::Names => self.merge_names(out),
                 Merge::Transaction => self.merge_transaction(out),
-                Merge::Least | Merge::LeastOfWorking => {
+                Merge::Least | Merge::LeastOfWorking | Merge::Version => {
                     self.merge_least(out);
                     Some(())
                 }
@@ -265,7 +282,7 @@ impl MergedReply {
             Merge::Sum => bytes.first() == Some(&b':'),
             Merge::AllOk => bytes.first() == Some(&b'+'),
             Merge::Values => bytes.ends_with(b"END\r\n"),
-            Merge::Least | Merge::LeastOfWorking => !is_error(bytes),
+            Merge::Least | Merge::LeastOfWorking | Merge::Version => !is_error(bytes),
             Merge::Transaction => true,
         };
         let unexpected = self

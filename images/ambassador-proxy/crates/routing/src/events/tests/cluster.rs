@@ -262,6 +262,7 @@ impl World {
         let health = PoolHealth::new(&conf, previous.map(|plan| &*plan.health), no_hooks);
         let counted = previous.map(|plan| (&*plan.health, &*plan.counters));
         let plan = PoolPlan {
+            other_counters: Vec::new(),
             counters: Arc::new(PoolCounters::new(&health, counted)),
             latency: None,
             connections_per_server: 2,

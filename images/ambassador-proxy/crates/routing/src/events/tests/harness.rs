@@ -191,6 +191,7 @@ impl Harness {
         let counted = before.map(|plan| (&*plan.health, &*plan.counters));
         let counters = PoolCounters::new(&health, counted);
         let plan = PoolPlan {
+            other_counters: Vec::new(),
             latency: Some(self.latency.clone()),
             connections_per_server: conf.server_connections as usize,
             conf: Arc::new(conf),

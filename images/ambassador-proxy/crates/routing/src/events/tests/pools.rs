@@ -56,6 +56,7 @@ fn set(pool: &mut PoolConfig, key: &str, value: &str) {
         ("disconnect_on_server_loss", "true") => pool.disconnect_on_server_loss = true,
         ("eject_mode", "fail_fast") => pool.eject_mode = EjectMode::FailFast,
         ("keyspace_commands", _) => pool.keyspace_commands = value.parse().unwrap(),
+        ("miss_on_read_error", "true") => pool.miss_on_read_error = true,
         ("own_connections", _) => pool.own_connections = value.parse().unwrap(),
         ("passthrough", _) => pool.passthrough = value.parse().unwrap(),
         ("sentinel", _) => pool.sentinel = Some(value.to_owned()),
