@@ -42,7 +42,7 @@ pub use operator_tools::inspect::{HELPER_ARGUMENT, was_helper};
 pub use operator_tools::{
     API_VERSION, Progress, Wrapped, ctl, facts, healthcheck, outcomes, pod, pod_page, published,
 };
-pub use processes::memory_bytes;
+pub use processes::{machine_memory_bytes, memory_bytes};
 pub use resource_limits::blocking;
 pub use settings::{
     self, ConfigError, Effective, Environment, FileSettings, Image, LoadError, Location, Secret,

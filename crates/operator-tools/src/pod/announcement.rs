@@ -44,7 +44,7 @@ pub fn announce(image: &str, admin: SocketAddr) -> io::Result<OwnedFd> {
 ///
 /// # Errors
 /// `/proc` cannot be read, or there are too many.
-pub async fn find() -> Result<Announcements, Problem> {
+pub(crate) async fn find() -> Result<Announcements, Problem> {
     let reading = tokio::task::spawn_blocking(|| read(BufReader::new(File::open(SOCKETS)?)));
     reading.await?.map_err(|error| {
         Problem::internal(format!("finding the pod's processes in {SOCKETS} failed: {error}; run `ctl status` in each container"))

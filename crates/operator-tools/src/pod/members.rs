@@ -10,10 +10,11 @@ use crate::facts::event_lifetime;
 
 /// A process with a management interface.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
-pub(super) struct Member {
-    pub(super) image: String,
+pub struct Member {
+    /// The name of the image.
+    pub image: String,
     /// `None` if the process has failed before it had an interface.
-    pub(super) admin: Option<SocketAddr>,
+    pub admin: Option<SocketAddr>,
 }
 
 /// Why a process does not run. A later variant is the more helpful one.
@@ -44,6 +45,18 @@ struct Entry {
 
 #[derive(Default)]
 pub(super) struct Members(Vec<Entry>);
+
+impl Absence {
+    /// The rest of a sentence that begins with the process.
+    #[must_use]
+    pub fn cause(self) -> &'static str {
+        match self {
+            Self::Vanished => "has failed or was killed, and has not returned",
+            Self::Failed => "fails at its start",
+            Self::Misconfigured => "fails at its start, because its configuration is invalid",
+        }
+    }
+}
 
 impl Members {
     pub(super) fn is_empty(&self) -> bool {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::members::{Absence, Member};
-use super::{announcement, memory};
+use super::roster::{EXPECTED, Roster, missing};
 use crate::facts::Facts;
 
 /// A process needs up to 3 seconds for its status, and the web UI waits for 8.
@@ -110,25 +110,11 @@ pub(super) enum Unreadable {
 
 /// Queries all processes at the same time.
 pub(crate) async fn collect(own: Option<OwnStatus>) -> Result<Overview, Problem> {
-    let absent = tokio::task::spawn_blocking(memory::query)
-        .await?
-        .unwrap_or_default();
-    let mut announced = announcement::find().await?;
+    let roster = Roster::read().await?;
+    let mut announced = roster.running;
     let mut unsorted = Vec::new();
-    for (member, absence) in &absent {
-        let is_listed = match member.admin {
-            Some(admin) => announced.contains_key(&admin),
-            // A mistyped command in a running container is no failure of the pod.
-            None => {
-                announced.values().any(|image| *image == member.image)
-                    || absent
-                        .keys()
-                        .any(|other| other.image == member.image && other.admin.is_some())
-            }
-        };
-        if !is_listed {
-            unsorted.push(describe_absent(member, *absence));
-        }
+    for (member, absence) in &roster.absent {
+        unsorted.push(describe_absent(member, *absence));
     }
 
     if let Some(own) = own {
@@ -225,11 +211,6 @@ fn describe(image: String, admin: SocketAddr, service: Result<Service, Unreadabl
 }
 
 fn describe_absent(member: &Member, absence: Absence) -> Process {
-    let cause = match absence {
-        Absence::Vanished => "has failed or was killed, and has not returned",
-        Absence::Failed => "fails at its start",
-        Absence::Misconfigured => "fails at its start, because its configuration is invalid",
-    };
     Process {
         admin: member
             .admin
@@ -237,7 +218,7 @@ fn describe_absent(member: &Member, absence: Absence) -> Process {
             .unwrap_or_default(),
         ..not_running(
             &member.image,
-            cause,
+            absence.cause(),
             "read the error in the log of its container",
         )
     }
@@ -261,23 +242,12 @@ fn not_running(image: &str, cause: &str, remedy: &str) -> Process {
 impl Overview {
     /// Adds a failed process for each of these images that is not listed. A repeated name needs as many processes.
     pub(crate) fn expect(&mut self, images: &[String]) {
-        for image in images {
-            let expected = images.iter().filter(|it| *it == image).count();
-            if self
-                .processes
-                .iter()
-                .filter(|it| it.image == *image)
-                .count()
-                < expected
-            {
-                let remedy =
-                    "start its container in the pod's network, or read why it fails in its log";
-                self.processes.insert(
-                    0,
-                    not_running(image, "is expected, but not running", remedy),
-                );
-                self.level = Level::Trouble;
-            }
+        for image in missing(images, self.processes.iter().map(|it| &it.image)) {
+            let remedy =
+                "start its container in the pod's network, or read why it fails in its log";
+            self.processes
+                .insert(0, not_running(&image, EXPECTED, remedy));
+            self.level = Level::Trouble;
         }
     }
 }

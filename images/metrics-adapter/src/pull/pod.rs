@@ -27,20 +27,11 @@ impl Sidecars {
 
     /// Follows the pod. A process that has crashed stays for as long as the pod remembers it, and shows as down.
     pub(crate) async fn refresh(&self, configured: &[Arc<Pulled>], limits: PullLimits) {
-        let running = match pod::find().await {
-            Ok(running) => running,
+        let pod::Roster { running, absent } = match pod::Roster::read().await {
+            Ok(roster) => roster,
             Err(problem) => return warn!("{}", problem.detail()),
         };
-        let is_any_gone = self
-            .0
-            .lock()
-            .keys()
-            .any(|admin| !running.contains_key(admin));
-        let crashed = if is_any_gone {
-            pod::crashed().await
-        } else {
-            Vec::new()
-        };
+        let crashed: Vec<_> = absent.iter().filter_map(|(it, _)| it.admin).collect();
 
         let mut known = self.0.lock();
         known.retain(|admin, (image, _)| {
