@@ -1,18 +1,13 @@
 //! Keeps log-sidecar from slowing down the application beside it.
 //!
-//! Threads that read and compress logs use the policy `SCHED_IDLE`, so they and their disk accesses wait while other
-//! threads of the same cgroup are busy. Between containers, the weights of their cgroups decide, and only
-//! the user can set these. The weight of this container is therefore logged at startup.
+//! All threads have the same priority, because they share locks with the thread that reads files. The application is
+//! favoured by a rate limit, and by the weights of cgroups. Only the user can set those, so ours is logged at startup.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use processes::Cgroup;
-use thread_priority::{
-    NormalThreadSchedulePolicy, ThreadPriority, ThreadSchedulePolicy,
-    set_thread_priority_and_policy, thread_native_id,
-};
 
 /// Files with the CPU weight of this container, and half the default weight, for cgroups v2 and v1.
 const LOW_WEIGHTS: [(&str, u64); 2] = [("cpu.weight", 50), ("cpu.shares", 512)];
@@ -28,24 +23,6 @@ pub(crate) struct RateLimiter {
     free: Mutex<Option<Instant>>,
 }
 
-/// Gives the calling thread idle priority. This cannot be undone without privileges, so such threads are replaced when
-/// uploads are urgent.
-pub(crate) fn set_idle_priority() {
-    // Tests share their cgroup with each other, so such a thread would hardly run at all.
-    if management::for_tests::is_set("NORMAL_PRIORITY") {
-        return;
-    }
-    let policy = ThreadSchedulePolicy::Normal(NormalThreadSchedulePolicy::Idle);
-    let result = set_thread_priority_and_policy(thread_native_id(), ThreadPriority::Min, policy);
-    if let Err(error) = result {
-        tracing::debug!(
-            target: "log_sidecar::spare",
-            %error,
-            "this thread could not get idle priority; it may slow the application down"
-        );
-    }
-}
-
 /// Describes whether the application has priority over this process.
 #[must_use]
 pub(crate) fn describe_cpu_weight() -> String {
@@ -55,12 +32,12 @@ pub(crate) fn describe_cpu_weight() -> String {
         Some((path, cgroup.number(&[name])?, low))
     };
     match LOW_WEIGHTS.into_iter().find_map(weight) {
-        None => "the CPU weight of this container is not visible; other processes of this user come first".to_owned(),
+        None => "the CPU weight of this container is not visible".to_owned(),
         Some((path, weight, low)) if weight <= low => {
             format!("other containers come first ({path} is {weight})")
         }
         Some((path, weight, _)) => format!(
-            "this container may slow others down ({path} is {weight}); set no CPU request in \
+            "this container may slow others down ({path} is {weight}); request 100m of CPU in \
              Kubernetes, or `cpu_shares: 256` in compose"
         ),
     }

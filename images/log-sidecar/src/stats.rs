@@ -1,5 +1,6 @@
 //! The counters and the snapshot from which metrics, health checks and `ctl status` are read.
 
+mod checks;
 mod pauses;
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use management::Latency;
 use management::outcomes::Outcomes;
 use tailing::tail::{Incident, Lag};
 
+use checks::Checks;
 use pauses::Pauses;
 
 /// Totals of the uploads of this process.
@@ -33,6 +35,7 @@ pub(crate) struct Snapshot {
     /// [`Lag::overdue`] without the time in which uploads were paused.
     pub(crate) overdue_without_pauses: Duration,
     pub(crate) pauses: Pauses,
+    pub(crate) checks: Checks,
     /// Files and directories that cannot be read, with the reason.
     pub(crate) unread: BTreeMap<PathBuf, String>,
     /// Lost bytes by cause.

@@ -28,9 +28,7 @@ fn a_rotated_log_is_archived_once_and_read_back() {
 
     let mut log = File::create(logs.join("app.log")).unwrap();
     log.write_all(b"first\n").unwrap();
-    let mut sidecar = command();
-    sidecar.env("TEST_NORMAL_PRIORITY", "1");
-    let mut sidecar = Child::start(sidecar);
+    let mut sidecar = Child::start(command());
     wait::until("the first line is archived", || {
         archive().is_ok_and(|text| text == "first\n")
     });

@@ -17,7 +17,14 @@ const ROTATION_MAX: Duration = Duration::from_secs(3);
 
 pub(super) const REPAIR_STORE: &str = "check the store's address, credentials and free space, and keep the log files until they are saved";
 const KEEP_FILES_LONGER: &str = "keep rotated files longer, and let `path` match their names";
+const GIVE_MORE_CPU: &str =
+    "raise this container's CPU request or limit, and check that the log volume responds";
 
+const LATE_CHECKS: Loss = Loss::warning(
+    "late checks",
+    "checks of the log files were several seconds overdue, so a truncation may have erased unread lines",
+    GIVE_MORE_CPU,
+);
 const LOST: Loss = Loss::trouble(
     "lost",
     "bytes were lost; the log says why",
@@ -63,6 +70,13 @@ pub(super) fn describe(tailer: &Tailer, facts: &mut Facts) {
     };
     facts.note("saved", &saved);
     add_lag(&snapshot, tailer.config.spare.max_lag, facts);
+    if let Some(delay) = snapshot.checks.overdue(tailer.now().monotonic) {
+        let text = format!(
+            "the check of the log files is overdue by {}",
+            rough_duration(delay)
+        );
+        facts.report(Level::Warning, "reading", &text, GIVE_MORE_CPU);
+    }
     add_losses(&snapshot, facts);
     add_files(&snapshot, facts);
 }
@@ -88,6 +102,7 @@ fn add_lag(snapshot: &Snapshot, max_lag: Duration, facts: &mut Facts) {
 
 fn add_losses(snapshot: &Snapshot, facts: &mut Facts) {
     facts.count(LOST, snapshot.lost_bytes());
+    facts.count(LATE_CHECKS, snapshot.checks.late_count);
     facts.count(MISSED, snapshot.count(Incident::Missed));
     facts.count(
         DELETED_WHILE_CLOSED,

@@ -49,8 +49,6 @@ pub(crate) struct Tailer {
     /// When the drain began; 0 if no drain is in progress.
     draining_ms: AtomicU64,
     is_exiting: AtomicBool,
-    /// Number of the current group of upload threads. See [`Tailer::adjust_priority`].
-    pub(super) upload_group: AtomicU64,
 }
 
 // === impl Tailer ===
@@ -86,7 +84,6 @@ impl Tailer {
             wake: eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?,
             draining_ms: AtomicU64::new(0),
             is_exiting: AtomicBool::new(false),
-            upload_group: AtomicU64::new(0),
         })
     }
 

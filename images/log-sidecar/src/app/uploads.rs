@@ -1,7 +1,6 @@
 //! The threads that upload logs.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Instant;
 
@@ -16,57 +15,23 @@ use tracing::{info, warn};
 use super::status::REPAIR_STORE;
 use super::tailer::Tailer;
 use crate::config::DateFrom;
-use crate::cpu_priority;
 
 impl Tailer {
-    /// Starts new upload threads with another priority, if the backlog has become too long or is short again.
-    ///
-    /// Upload threads normally have idle priority: they run when the application needs no CPU. A thread cannot
-    /// leave idle priority without privileges, so a new group of threads replaces the current one. Groups with
-    /// odd numbers have normal priority.
-    pub(super) fn adjust_priority(self: &Arc<Self>) {
-        let lag = self.snapshot.lock().lag;
-        let has_work = lag.unsaved_bytes > 0 || lag.unrecorded_losses > 0;
-        let is_stopping = self.is_draining() && has_work;
-        let is_late = lag.overdue > self.config.spare.max_lag;
-        let needs_priority = is_stopping || is_late;
-        if has_priority(self.upload_group.load(Ordering::Relaxed)) == needs_priority {
-            return;
-        }
-
-        self.upload_group.fetch_add(1, Ordering::Relaxed);
-        info!(
-            late = needs_priority,
-            "restarting the upload threads to adjust their priority to the backlog"
-        );
-        self.changed.notify_all();
-        for _ in 0..self.config.spare.uploads {
-            if let Err(error) = self.start_upload_thread() {
-                warn!(%error, "starting an upload thread failed; uploads are slower, or stop until log-sidecar is restarted");
-            }
-        }
-    }
-
     pub(super) fn start_upload_thread(self: &Arc<Self>) -> std::io::Result<()> {
         let tailer = Arc::clone(self);
-        let group = self.upload_group.load(Ordering::Relaxed);
         let thread = thread::Builder::new().name("save".to_owned());
-        thread.spawn(move || {
-            if !has_priority(group) {
-                cpu_priority::set_idle_priority();
-            }
-            tailer.upload(group);
-        })?;
+        thread.spawn(move || tailer.upload())?;
         Ok(())
     }
 
-    /// Uploads the parts that are due, until the process exits or another group of threads takes over.
-    fn upload(&self, group: u64) {
-        let is_current = || group == self.upload_group.load(Ordering::Relaxed);
-        let pace = |bytes| {
-            let has_priority = || has_priority(self.upload_group.load(Ordering::Relaxed));
-            self.rate_limiter.wait(bytes, has_priority);
-        };
+    /// Whether `spare.rate` is ignored, because the process stops or the backlog is too long.
+    fn is_urgent(&self) -> bool {
+        self.is_draining() || self.snapshot.lock().lag.overdue > self.config.spare.max_lag
+    }
+
+    /// Uploads the parts that are due, until the process exits.
+    fn upload(&self) {
+        let pace = |bytes| self.rate_limiter.wait(bytes, || self.is_urgent());
         let wait = |attempt, failure: &Failure| self.wait_for_store(attempt, failure);
         let has_line_dates = self.config.date_from == DateFrom::Lines;
         let mut saver = Saver {
@@ -81,7 +46,7 @@ impl Tailer {
         };
 
         let mut tail = self.lock();
-        while !self.is_exiting() && is_current() {
+        while !self.is_exiting() {
             let job = if self.may_upload() {
                 tail.next(self.now())
             } else {
@@ -149,9 +114,4 @@ impl Tailer {
         }
         false
     }
-}
-
-/// Whether the upload threads of a group have normal priority.
-fn has_priority(group: u64) -> bool {
-    group % 2 == 1
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use management::Heartbeat;
@@ -32,7 +31,7 @@ const DRAIN_SEARCH_PER_FILE: Duration = Duration::from_millis(1);
 
 impl Tailer {
     /// Looks at files until the process exits.
-    pub(super) fn watch(self: &Arc<Self>, heartbeat: &Heartbeat) {
+    pub(super) fn watch(&self, heartbeat: &Heartbeat) {
         let events = open_inotify();
         let mut watches = BTreeSet::new();
         let mut last_search: Option<Instant> = None;
@@ -42,6 +41,12 @@ impl Tailer {
         let mut has_reported_shortage = false;
         while !self.is_exiting() {
             heartbeat.beat();
+            if last_search.is_some() {
+                self.snapshot
+                    .lock()
+                    .checks
+                    .begin(self.now().monotonic, POLL_INTERVAL);
+            }
             self.lock().disk().read_events();
             let scan_interval = if self.snapshot.lock().lag.ignored_files > 0 {
                 SKIPPED_SCAN_INTERVAL
@@ -104,7 +109,6 @@ impl Tailer {
             }
             drop(tail);
 
-            self.adjust_priority();
             let interval = if is_draining {
                 DRAIN_POLL_INTERVAL
             } else {

@@ -153,7 +153,7 @@ pub(super) enum SpareValue {
 pub(super) struct SpareKeys {
     /// Maximum bytes read per second. Unlimited by default.
     pub(super) rate: Option<Bytes<1024, BYTES_MAX>>,
-    /// When uploads are overdue by this much, run at normal priority and ignore `rate`.
+    /// When uploads are overdue by this much, ignore `rate`.
     pub(super) max_lag: Time,
     /// Number of concurrent uploads.
     pub(super) uploads: Number<1, 64>,

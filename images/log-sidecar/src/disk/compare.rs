@@ -1,4 +1,4 @@
-//! Reads long files to compare them with what was saved, on a thread that yields to others.
+//! Reads long files to compare them with what was saved, on a background thread.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Read};
@@ -11,14 +11,8 @@ use tailing::disk::{Beginning, Inode, Stat};
 use tailing::prefix::Prefix;
 use timestamps::WallNs;
 
-use crate::cpu_priority;
-
 /// Results that were not requested for this long are discarded.
 const KEPT: Duration = Duration::from_mins(10);
-
-/// After a comparison has taken this long, a thread with normal priority helps, because nothing of the file is
-/// saved until the comparison ends.
-const LATE: Duration = Duration::from_mins(1);
 
 /// The requested comparisons and their results.
 #[derive(Default)]
@@ -30,10 +24,8 @@ struct State {
     /// Number of results after old ones were last removed. They are removed again when that number has doubled.
     cleaned_count: usize,
     waiting: VecDeque<Task>,
-    /// Whether the thread with idle priority is running.
+    /// Whether the background thread is running.
     is_running: bool,
-    /// Whether the helper thread with normal priority is running.
-    has_urgent_thread: bool,
 }
 
 /// The file, and how much of it is read.
@@ -42,7 +34,7 @@ type Key = (Inode, u64);
 struct CachedResult {
     /// `None` while the file is being read.
     beginning: Option<io::Result<Beginning>>,
-    /// When the entry was created, completed, last returned or last found to be late.
+    /// When the entry was created, completed or last returned.
     at: Instant,
 }
 
@@ -53,15 +45,6 @@ struct Task {
     modified_at: WallNs,
     /// All bytes of the file, decompressed if it is compressed.
     content: Box<dyn Read + Send>,
-}
-
-/// The CPU priority of a thread that compares files.
-#[derive(Clone, Copy, PartialEq)]
-enum Priority {
-    /// The thread yields to all others.
-    Idle,
-    /// The thread keeps the priority with which it was started.
-    Urgent,
 }
 
 // === impl Comparisons ===
@@ -77,23 +60,12 @@ impl Comparisons {
     ) -> io::Result<Option<Beginning>> {
         let key = (stat.inode, end);
         let modified_at = stat.modified_at;
-        let task = || {
-            open().map(|content| Task {
-                key,
-                modified_at,
-                content,
-            })
-        };
         let mut state = self.0.lock();
         if let Some(cached) = state.results.get_mut(&key) {
             match &cached.beginning {
-                None if cached.at.elapsed() < LATE => return Ok(None),
                 None => {
-                    cached.at = Instant::now();
-                    if !state.has_urgent_thread {
-                        state.waiting.push_front(task()?);
-                        state.has_urgent_thread = self.start(Priority::Urgent);
-                    }
+                    // An earlier start of the thread may have failed.
+                    self.ensure_thread(&mut state);
                     return Ok(None);
                 }
                 Some(Ok(beginning)) if beginning.modified_at == modified_at => {
@@ -109,7 +81,11 @@ impl Comparisons {
             }
         }
 
-        let task = task()?;
+        let task = Task {
+            key,
+            modified_at,
+            content: open()?,
+        };
         let is_wanted =
             |cached: &CachedResult| cached.beginning.is_none() || cached.at.elapsed() < KEPT;
         if state.results.len() > 2 * state.cleaned_count {
@@ -122,30 +98,24 @@ impl Comparisons {
         };
         state.results.insert(key, cached);
         state.waiting.push_back(task);
-        if !state.is_running {
-            state.is_running = self.start(Priority::Idle);
-        }
+        self.ensure_thread(&mut state);
         Ok(None)
     }
 
-    /// Starts a thread that reads until nothing is left to do.
-    fn start(self: &Arc<Self>, priority: Priority) -> bool {
-        let comparisons = Arc::clone(self);
-        let thread = thread::Builder::new().name("compare".to_owned());
-        thread.spawn(move || comparisons.run(priority)).is_ok()
+    /// Starts a thread that reads until nothing is left to do, unless one is running.
+    fn ensure_thread(self: &Arc<Self>, state: &mut State) {
+        if !state.is_running {
+            let comparisons = Arc::clone(self);
+            let thread = thread::Builder::new().name("compare".to_owned());
+            state.is_running = thread.spawn(move || comparisons.run()).is_ok();
+        }
     }
 
-    fn run(&self, priority: Priority) {
-        if priority == Priority::Idle {
-            cpu_priority::set_idle_priority();
-        }
+    fn run(&self) {
         loop {
             let mut state = self.0.lock();
             let Some(task) = state.waiting.pop_front() else {
-                match priority {
-                    Priority::Idle => state.is_running = false,
-                    Priority::Urgent => state.has_urgent_thread = false,
-                }
+                state.is_running = false;
                 return;
             };
             drop(state);

@@ -18,7 +18,6 @@ use super::hole;
 use super::members::{Members, Position};
 use super::offset_reader::OffsetReader;
 use super::saved_holes::{Revision, SavedHoles};
-use crate::cpu_priority;
 
 /// A compressed file counts as complete when it has not changed for this long. When a program like gzip has
 /// finished, it gives the file the time of the original.
@@ -36,7 +35,7 @@ pub(super) struct Compressed {
     members: Mutex<Members>,
 }
 
-/// The uncompressed sizes of all compressed files. A thread with idle priority reads each file once to find
+/// The uncompressed sizes of all compressed files. A background thread reads each file once to find
 /// them out, which may take minutes.
 #[derive(Default)]
 pub(super) struct Contents {
@@ -247,7 +246,6 @@ impl Contents {
 
     /// Reads all files of the queue.
     fn read_queued(&self) {
-        cpu_priority::set_idle_priority();
         loop {
             let mut state = self.state.lock();
             let Some((version, file, format)) = state.queue.pop_front() else {

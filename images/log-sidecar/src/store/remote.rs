@@ -133,7 +133,10 @@ impl Remote {
         if let Some(fencing) = self.tested_fencing() {
             return Ok(fencing);
         }
-        let fencing = self.hedging.send(&async || self.probe().await).await?;
+        let fencing = self
+            .hedging
+            .repeat_probe(&async || self.probe().await)
+            .await?;
         info!(fencing = fencing.as_str(), "tested the store");
         self.set_fencing(fencing);
         Ok(fencing)

@@ -3,7 +3,7 @@
 
 use testing::{Child, child, free_address, seaweed};
 
-use crate::harness::{NORMAL_PRIORITY, Rig, lines};
+use crate::harness::{Rig, lines};
 
 /// Where an application has its own objects.
 const FOREIGN: [(&str, &str); 6] = [
@@ -39,7 +39,6 @@ fn start(rig: &Rig, variables: &[(&str, &str)]) -> Child {
         .env("LOG_SIDECAR_ADMIN_ADDR", free_address().to_string())
         .env("AWS_ACCESS_KEY_ID", "any")
         .env("AWS_SECRET_ACCESS_KEY", "any")
-        .envs([NORMAL_PRIORITY])
         .envs(variables.iter().copied());
     let child = Child::start(command);
     child.logged("following logs");

@@ -14,9 +14,6 @@ use testing::{Child, Signal, child, free_address, wait};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_log-sidecar");
 
-/// Variable that keeps upload threads at normal priority. At idle priority they would hardly run beside other tests.
-pub(crate) const NORMAL_PRIORITY: (&str, &str) = ("TEST_NORMAL_PRIORITY", "1");
-
 /// The id of Debian's user `nobody`, who owns no files.
 const NOBODY: u32 = 65534;
 
@@ -243,9 +240,7 @@ impl Rig {
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let config = self.config().display().to_string();
         let mut command = child::command(PROGRAM, &[args, &["--config", &config]].concat());
-        command
-            .envs([NORMAL_PRIORITY])
-            .envs(self.env.iter().cloned());
+        command.envs(self.env.iter().cloned());
         if let Some(limit) = self.descriptors {
             command = child::through(&["prlimit", &format!("--nofile={limit}")], &command);
         }

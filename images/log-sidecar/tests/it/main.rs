@@ -36,6 +36,7 @@ mod rollers;
 mod rotation;
 mod searching;
 mod selection;
+mod starvation;
 mod stores;
 mod verdict;
 mod windows;

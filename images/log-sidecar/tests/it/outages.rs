@@ -3,8 +3,8 @@
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use testing::server::{Server, respond};
@@ -84,6 +84,33 @@ fn no_line_is_lost_at_a_start_or_a_stop_around_an_outage() {
     stop_in_a_long_pause(&Outage::new(store));
     start_with_a_silent_store(&Outage::new(store));
     stop_as_a_sidecar_of_a_pod(&Outage::new(store));
+}
+
+/// The store locks the first test object: at once, after the concurrent writes, or before the deletion.
+#[test]
+fn a_hanging_probe_is_repeated_within_the_grace_period() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
+        return;
+    };
+    for served_max in [0, 8, 9] {
+        let first_path = OnceLock::new();
+        let served = AtomicUsize::new(0);
+        let proxy = Server::streaming(move |request, client| {
+            let is_locked = request.path.contains("/.probe/")
+                && *first_path.get_or_init(|| request.path.clone()) == request.path
+                && served.fetch_add(1, Ordering::Relaxed) >= served_max;
+            if is_locked {
+                return io::copy(client, &mut io::sink()).map(drop);
+            }
+            request.forward(SocketAddr::from(([127, 0, 0, 1], port)), client)
+        });
+        let bucket = format!("{}/{served_max}", seaweed::own_bucket());
+        let rig = Rig::s3(&format!("http://{}", proxy.address), &bucket, "")
+            .with_store_keys("timeout: 10m");
+        rig.write("a.log", &lines(0..5));
+        rig.finish(rig.start(), 5);
+    }
 }
 
 /// The kubelet may kill a sidecar at any moment of its stop, so the termination message must be true all the time.

@@ -189,8 +189,6 @@ impl System {
         command.env(format!("{prefix}_PROBE_ADDR"), address.to_string());
         command.env(format!("{prefix}_ADMIN_ADDR"), free_address().to_string());
         command.env(format!("{prefix}_ADMIN_SOCKET"), format!("{pod}.sock"));
-        // At its usual priority, log-sidecar would fall behind beside other tests.
-        command.env("TEST_NORMAL_PRIORITY", "1");
 
         self.pods.insert(pod, Child::start(command));
         address
