@@ -270,3 +270,14 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="LogSidecarLinesLost",job="pod"}', value: 1}
+
+  - name: a dead sidecar fires before the pod forgets it, and a restart does not
+    interval: 1m
+    input_series:
+      - {series: 'metrics_adapter_sidecar_up{job="dead",input="log-sidecar"}', values: 1x4 0x3 stale}
+      - {series: 'metrics_adapter_sidecar_up{job="restarted",input="log-sidecar"}', values: 1x4 0 1x24}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="SidecarDown",job="dead"}', value: 1}

@@ -105,6 +105,15 @@ groups:
           summary: metrics-adapter in {{ or $labels.pod $labels.instance }} cannot read the input {{ $labels.input }}.
           runbook_url: docs/alerts.md#metricsadapterinputdown
 
+      - alert: SidecarDown
+        # Without --pod-expect, the series disappears after 5 minutes, when the pod forgets the process.
+        expr: metrics_adapter_sidecar_up == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.input }} in {{ or $labels.pod $labels.instance }} does not run or does not respond."
+          runbook_url: docs/alerts.md#sidecardown
+
       - alert: LogSidecarLogsNotSaved
         # The check `saving` has waited for `spare.max-lag` before it fails.
         expr: mgmt_check_passing{check="saving"} == 0

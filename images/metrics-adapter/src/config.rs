@@ -41,7 +41,7 @@ pub use fingerprint::Fingerprint;
 pub use keys::INPUTS_MAX;
 pub use native::read_settings;
 pub use pulled::{JsonConfig, ModuleConfig, PulledConfig, PulledKind};
-pub use remote::Remote;
+pub use remote::{Addressing, Remote};
 pub use web::WebConfig;
 
 /// The flags of this process as they stand now: typed, in the environment, in the file.
@@ -102,6 +102,8 @@ pub struct Config {
     pub pulled: Vec<PulledConfig>,
     /// Whether our processes in the pod are inputs.
     pub pod_metrics: bool,
+    /// The images that must run in the pod.
+    pub pod_expect: Vec<String>,
     /// `/probe`: modules by name, and which targets they may be used on.
     pub modules: Vec<ModuleConfig>,
     /// Allowlist of `/probe`. An empty list allows nothing.
@@ -165,6 +167,7 @@ impl Config {
             request;
         prometheus::add_flags(&mut config, args, env)?;
         config.check_addresses()?;
+        config.check_expected_images()?;
         config.warnings.extend(config.file_warnings());
         Ok(config)
     }
@@ -185,12 +188,36 @@ impl Config {
             ingest: None,
             pulled: Vec::new(),
             pod_metrics: args.pod_metrics,
+            pod_expect: args.pod_expect.clone(),
             modules: Vec::new(),
             targets: Vec::new(),
             pull: args.pull,
             watched: None,
             warnings: Vec::new(),
             notes: Vec::new(),
+        }
+    }
+
+    fn check_expected_images(&self) -> Result<(), ConfigError> {
+        if !self.pod_metrics && !self.pod_expect.is_empty() {
+            return Err(ConfigError::message(
+                Location::Flag("pod-expect".to_owned()),
+                "the pod's processes are not read: also set --pod-metrics".to_owned(),
+            ));
+        }
+        let is_name = |image: &str| {
+            !image.is_empty()
+                && image
+                    .bytes()
+                    .all(|it| it.is_ascii_alphanumeric() || it == b'-')
+        };
+        match self.pod_expect.iter().find(|image| !is_name(image)) {
+            Some(image) => Err(invalid_flag(
+                "pod-expect",
+                image,
+                "the name of an image without a tag, such as log-sidecar",
+            )),
+            None => Ok(()),
         }
     }
 

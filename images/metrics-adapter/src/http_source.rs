@@ -3,12 +3,18 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Client, RequestBuilder, Response};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+use reqwest::{Client, RequestBuilder, Response, Url};
 
-use crate::config::Remote;
+use crate::config::{Addressing, Remote};
 use crate::scrape::Failure;
 
+/// The header with the timeout of a scraper.
+pub(crate) const TIMEOUT_HEADER: &str = "x-prometheus-scrape-timeout-seconds";
+const USER_AGENT: &str = concat!("metrics-adapter/", env!("CARGO_PKG_VERSION"));
+const REDIRECTS_MAX: usize = 10;
+/// Maximum size of an error response that is searched for a reason.
+const ERROR_BYTES_MAX: usize = 256 << 10;
 /// Longest wait for a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// Maximum length of the reason in an error.
@@ -37,7 +43,14 @@ impl HttpSource {
         let mut builder = http_client::builder(&[&remote.url])
             .connect_timeout(CONNECT_MAX)
             .pool_max_idle_per_host(1)
+            .user_agent(USER_AGENT)
             .default_headers(headers);
+        if let Addressing::Replica(address) = remote.addressing
+            && let Some(host) = Url::parse(&remote.url)?.domain()
+        {
+            // The URL keeps its name, which the header `Host` and the certificate need.
+            builder = builder.resolve(host, address);
+        }
         if let Some(tls) = &remote.tls {
             builder = builder.tls_backend_preconfigured(tls.as_ref().clone());
         }
@@ -69,36 +82,80 @@ impl HttpSource {
     }
 
     async fn send(&self, request: RequestBuilder) -> Result<Vec<u8>, Failure> {
-        self.body(self.begin(request).await?).await
+        let response = successful(self.begin(request).await?).await?;
+        Ok(http_client::body(response, self.body_bytes_max).await?)
     }
 
-    /// Sends a GET request, and returns as soon as the headers have arrived.
-    pub(crate) async fn response(&self) -> Result<Response, Failure> {
-        self.begin(self.client.get(&self.remote.url)).await
+    /// Sends a GET request that announces a timeout, and returns as soon as the headers have arrived.
+    pub(crate) async fn response(&self, timeout: Duration) -> Result<Response, Failure> {
+        let mut request = self.client.get(&self.remote.url);
+        let mut configured = self.remote.headers.iter();
+        if !configured.any(|(name, _)| name.eq_ignore_ascii_case(TIMEOUT_HEADER)) {
+            request = request.header(TIMEOUT_HEADER, timeout.as_secs_f64().to_string());
+        }
+        self.begin(request).await
     }
 
+    /// Follows redirects, but never to another origin, which would get the credentials and headers.
     async fn begin(&self, request: RequestBuilder) -> Result<Response, Failure> {
         let request = match &self.remote.credentials {
             Some((name, password)) => request.basic_auth(name, Some(password.expose())),
             None => request,
         };
-        Ok(request.send().await.map_err(http_client::Error::from)?)
-    }
-
-    /// Reads the body of a response with status 200.
-    pub(crate) async fn body(&self, response: Response) -> Result<Vec<u8>, Failure> {
-        let status = response.status();
-        let body = http_client::body(response, self.body_bytes_max).await;
-        if status == 200 {
-            return Ok(body?);
+        let mut request = request.build().map_err(http_client::Error::from)?;
+        for _ in 0..=REDIRECTS_MAX {
+            let copy = request.try_clone().expect("the body is in memory");
+            let response = self
+                .client
+                .execute(copy)
+                .await
+                .map_err(http_client::Error::from)?;
+            let Some(target) = redirect_target(&response, request.method()) else {
+                return Ok(response);
+            };
+            if target.origin() != request.url().origin() {
+                return Err(Failure(format!(
+                    "the server responded with status {} to another origin, {:.ERROR_CHARS_MAX$}; if you trust it, put it into `url`",
+                    response.status(),
+                    target.origin().ascii_serialization()
+                )));
+            }
+            *request.url_mut() = target;
         }
-        let body = body.unwrap_or_default();
-        let body: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-        let error = body["error"].as_str().unwrap_or_default();
-        let detail: String = error.chars().take(ERROR_CHARS_MAX).collect();
-        let colon = if detail.is_empty() { "" } else { ": " };
         Err(Failure(format!(
-            "the server responded with status {status}{colon}{detail}"
+            "the server redirects more than {REDIRECTS_MAX} times; put the final address into `url`"
         )))
     }
+}
+
+/// The URL at which the server asks to repeat a request unchanged.
+fn redirect_target(response: &Response, method: &Method) -> Option<Url> {
+    match response.status().as_u16() {
+        307 | 308 => {}
+        301..=303 if method == Method::GET => {}
+        _ => return None,
+    }
+    let location = response.headers().get(header::LOCATION)?;
+    response
+        .url()
+        .join(str::from_utf8(location.as_bytes()).ok()?)
+        .ok()
+}
+
+/// Turns any status but 200 into an error.
+pub(crate) async fn successful(response: Response) -> Result<Response, Failure> {
+    let status = response.status();
+    if status == 200 {
+        return Ok(response);
+    }
+    let body = http_client::body(response, ERROR_BYTES_MAX)
+        .await
+        .unwrap_or_default();
+    let body: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+    let error = body["error"].as_str().unwrap_or_default();
+    let detail: String = error.chars().take(ERROR_CHARS_MAX).collect();
+    let colon = if detail.is_empty() { "" } else { ": " };
+    Err(Failure(format!(
+        "the server responded with status {status}{colon}{detail}"
+    )))
 }

@@ -19,6 +19,7 @@ pub mod collector;
 mod http_source;
 pub mod jolokia;
 pub mod json;
+mod memory;
 mod prometheus;
 pub mod pull;
 pub mod scrape;

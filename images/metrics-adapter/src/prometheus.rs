@@ -3,22 +3,26 @@
 use std::hash::{BuildHasher, RandomState};
 use std::io::Read;
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode, header};
-use exposition::source::{Options, Source};
+use exposition::source::{Options, Reader};
 use flate2::read::MultiGzDecoder;
+use reqwest::Response;
+use tokio::task::yield_now;
 
-use crate::config::{PullLimits, Remote, size};
-use crate::http_source::HttpSource;
-use crate::scrape::{Failure, Scraped, blocking};
+use crate::config::{PullLimits, PulledConfig, Remote, size};
+use crate::http_source::{HttpSource, successful};
+use crate::memory::{BUDGET, Slot, Turn};
+use crate::scrape::{Failure, Scraped};
 
 /// The family that says whether each input's scrape has succeeded.
 pub(crate) const UP: &str = "metrics_adapter_input_up";
 /// Protobuf is not requested, so sources send no native histograms.
 const ACCEPT: &str = "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8,\
     text/plain;version=1.0.0;escaping=allow-utf-8;q=0.6,text/plain;version=0.0.4;q=0.5,*/*;q=0.1";
-/// Such a page takes some 30 ms to parse. On further threads, each would keep an arena of the allocator.
-const INLINE_BYTES_MAX: usize = 4 << 20;
+/// Bytes that are decompressed before other tasks have a turn.
+const SLICE_BYTES: u64 = 256 << 10;
 /// With this header, the process recognises its own requests under any address.
 const SENDER: &str = "x-metrics-adapter";
 static OWN_ID: LazyLock<String> =
@@ -31,16 +35,14 @@ pub(crate) fn is_own_request(headers: &HeaderMap) -> bool {
 #[derive(Debug)]
 pub(crate) struct Prometheus {
     http: HttpSource,
-    labels: Vec<(String, String)>,
+    config: PulledConfig,
     limits: PullLimits,
-    is_sidecar: bool,
 }
 
 impl Prometheus {
     pub(crate) fn new(
         remote: &Remote,
-        labels: &[(String, String)],
-        is_sidecar: bool,
+        config: &PulledConfig,
         limits: PullLimits,
     ) -> anyhow::Result<Self> {
         let mut remote = remote.clone();
@@ -51,16 +53,17 @@ impl Prometheus {
         remote.headers.push((SENDER.to_owned(), OWN_ID.clone()));
         Ok(Self {
             http: HttpSource::new(&remote, size(limits.body_bytes_max))?,
-            labels: labels.to_vec(),
+            config: config.clone(),
             limits,
-            is_sidecar,
         })
     }
 
-    pub(crate) async fn scrape(self: &Arc<Self>) -> Result<Scraped, Failure> {
-        let response = self.http.response().await?;
+    pub(crate) async fn scrape(&self, timeout: Duration) -> Result<Scraped, Failure> {
+        let response = self.http.response(timeout).await?;
         match response.status() {
-            StatusCode::UNAUTHORIZED if self.is_sidecar => return Ok(Scraped::default()),
+            StatusCode::UNAUTHORIZED if self.config.kind.is_sidecar() => {
+                return Ok(Scraped::default());
+            }
             StatusCode::LOOP_DETECTED => {
                 return Err(Failure(
                     "the URL leads to this metrics-adapter itself".to_owned(),
@@ -69,21 +72,45 @@ impl Prometheus {
             _ => {}
         }
         let headers = response.headers().clone();
-        let body = self.http.body(response).await?;
-        let page =
-            if body.len() <= INLINE_BYTES_MAX && !headers.contains_key(header::CONTENT_ENCODING) {
-                self.parse(&headers, body)?
-            } else {
-                let input = Arc::clone(self);
-                blocking(move || input.parse(&headers, body)).await??
-            };
+        let slot = BUDGET.slot(&self.config.title());
+        self.receive(successful(response).await?, &slot).await?;
+        self.parse(&headers, &slot).await?;
         Ok(Scraped {
-            page: Some(Arc::new(page)),
+            page: Some(slot),
             ..Scraped::default()
         })
     }
 
-    fn parse(&self, headers: &HeaderMap, body: Vec<u8>) -> Result<Source, Failure> {
+    async fn receive(&self, mut response: Response, slot: &Slot) -> Result<(), Failure> {
+        let announced = size(response.content_length().unwrap_or_default());
+        self.expect_length(announced, "response", slot)?;
+        BUDGET.make_room().await;
+        slot.with(|it| it.body.reserve_exact(announced))?;
+
+        let mut length = 0;
+        while let Some(chunk) = response.chunk().await.map_err(http_client::Error::from)? {
+            length += chunk.len();
+            self.expect_length(length, "response", slot)?;
+            BUDGET.make_room().await;
+            slot.with(|it| it.body.extend_from_slice(&chunk))?;
+        }
+        Ok(())
+    }
+
+    fn expect_length(&self, length: usize, what: &str, slot: &Slot) -> Result<(), Failure> {
+        let bytes_max = self.limits.body_bytes_max;
+        if length > size(bytes_max) {
+            return Err(Failure(format!(
+                "the {what} is longer than {bytes_max} bytes; raise --body-bytes-max"
+            )));
+        }
+        Ok(slot.with(|it| it.expect_length(length))?)
+    }
+
+    /// Works in slices on this thread, because each further thread would keep an arena of the allocator.
+    async fn parse(&self, headers: &HeaderMap, slot: &Slot) -> Result<(), Failure> {
+        let turn = BUDGET.turn().await;
+        let body = slot.with(|it| std::mem::take(&mut it.body))?;
         let value = |name| {
             headers
                 .get(name)
@@ -97,7 +124,7 @@ impl Prometheus {
         let is_open_metrics = content_type.starts_with("application/openmetrics-text");
 
         let body = match value(header::CONTENT_ENCODING).as_str() {
-            "gzip" | "x-gzip" => self.decompress(&body)?,
+            "gzip" | "x-gzip" => self.decompress(body, slot, &turn).await?,
             "" | "identity"
                 if has_known_length
                     || is_open_metrics
@@ -121,30 +148,49 @@ impl Prometheus {
             .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
         let options = Options {
             is_open_metrics,
-            labels: &self.labels,
+            labels: &self.config.labels,
+            is_replica: self.config.replica().is_some(),
             series_max: size(self.limits.pulled_series_max),
         };
-        let mut page = Source::parse(&text, options)
-            .map_err(|error| Failure(format!("{error} (Content-Type: {content_type:.40})")))?;
-        if self.is_sidecar {
+        let invalid = |error| Failure(format!("{error} (Content-Type: {content_type:.40})"));
+        let mut reader = Reader::new(&text, options).map_err(invalid)?;
+        slot.with(|it| it.body_bytes = text.len())?;
+        while reader.step().map_err(invalid)? {
+            slot.with(|it| it.page_bytes = reader.memory_bytes())?;
+            turn.make_room();
+            yield_now().await;
+        }
+
+        let mut page = reader.finish();
+        if self.config.kind.is_sidecar() {
             // The merged page has these series with their own label `input`, which the alerts need.
             page.remove(UP);
         }
-        Ok(page)
+        Ok(slot.with(|it| {
+            it.page = Arc::new(page);
+            it.body_bytes = 0;
+        })?)
     }
 
-    fn decompress(&self, body: &[u8]) -> Result<Vec<u8>, Failure> {
-        let bytes_max = self.limits.body_bytes_max;
+    async fn decompress(
+        &self,
+        body: Vec<u8>,
+        slot: &Slot,
+        turn: &Turn<'_>,
+    ) -> Result<Vec<u8>, Failure> {
+        let mut decoder = MultiGzDecoder::new(&body[..]);
         let mut text = Vec::new();
-        MultiGzDecoder::new(body)
-            .take(bytes_max + 1)
-            .read_to_end(&mut text)
-            .map_err(|error| Failure(format!("the page cannot be decompressed: {error}")))?;
-        if text.len() as u64 > bytes_max {
-            return Err(Failure(format!(
-                "the decompressed page is longer than {bytes_max} bytes"
-            )));
+        loop {
+            let length = (&mut decoder)
+                .take(SLICE_BYTES)
+                .read_to_end(&mut text)
+                .map_err(|error| Failure(format!("the page cannot be decompressed: {error}")))?;
+            if length == 0 {
+                return Ok(text);
+            }
+            self.expect_length(text.len(), "decompressed page", slot)?;
+            turn.make_room();
+            yield_now().await;
         }
-        Ok(text)
     }
 }

@@ -2,8 +2,9 @@
 //!
 //! All requests that wait for an input share one scrape. If a scrape takes longer than a request can wait, it
 //! continues, and the request gets the last good result unless that is too old. A scrape is overdue after twice the
-//! configured timeout, or when the request that started it stops waiting, whichever is later. It is also overdue when
-//! no request has waited for it during one whole timeout.
+//! configured timeout, or after the longest timeout of its requests, whichever is later. It is also overdue when
+//! no request has waited for it during one whole timeout. A Prometheus input has no stale results, so only the timeouts
+//! of its requests count.
 //!
 //! An overdue scrape counts as failed. That of a JSON input is cancelled. That of a JVM continues as long as its
 //! connection lives: a getter cannot be cancelled, so each new attempt would block another thread of the application.
@@ -13,6 +14,7 @@
 mod close;
 mod pod;
 mod probes;
+mod replicas;
 mod snapshot;
 mod source;
 #[cfg(test)]
@@ -34,9 +36,11 @@ use tracing::{debug, info, warn};
 
 pub(crate) use self::pod::Sidecars;
 use crate::config::{PullLimits, PulledConfig, size};
+use crate::memory::{Evicted, Slot};
 use crate::scrape::{Failure, Scraped};
 pub use close::close;
 pub use probes::{ProbeError, Probes};
+use replicas::Host;
 pub use snapshot::{Snapshot, merge};
 use source::Source;
 use waiting::Waiting;
@@ -70,7 +74,7 @@ pub struct Deadlines {
 #[derive(Clone, Debug)]
 struct LastSuccess {
     families: Arc<Vec<Family>>,
-    page: Option<Arc<exposition::source::Source>>,
+    has_data: bool,
     at: Instant,
 }
 
@@ -85,6 +89,16 @@ struct State {
     /// When the last one ended.
     ended_at: Option<Instant>,
     good: Option<LastSuccess>,
+    /// The page of a Prometheus input, while requests wait for it.
+    page: Option<Arc<Slot>>,
+    /// Whether the last page was evicted after its scrape had succeeded.
+    was_evicted: bool,
+    /// The timeout of the request that started the last scrape.
+    first_timeout: Duration,
+    /// The longest timeout of the requests that have waited for it.
+    longest_timeout: Duration,
+    /// Why there is nothing to connect to.
+    absence: Option<Failure>,
     /// Reasons for failures since the last scrape that succeeded.
     logged_reasons: LoggedReasons,
     rules: RuleCounters,
@@ -128,6 +142,10 @@ pub struct Pulled {
     config: PulledConfig,
     limits: PullLimits,
     source: Source,
+    /// `None` if the addresses of the input do not matter.
+    host: Option<Host>,
+    /// A replica shares the counters of its input, but fails on its own.
+    replica_outcomes: Option<Outcomes>,
     state: NamedMutex<State>,
     /// Number of the last scrape that has ended.
     ended: watch::Sender<u64>,
@@ -135,6 +153,15 @@ pub struct Pulled {
     waiting: watch::Sender<usize>,
     context: InputContext,
     tasks: TaskTracker,
+}
+
+// === impl Deadlines ===
+
+impl Deadlines {
+    /// How long a request waits for DNS or for the list of the pod, before it uses the previous result.
+    fn discovery_wait(self) -> Duration {
+        (self.expires_at - self.now) / 4
+    }
 }
 
 // === impl InputContext ===
@@ -165,6 +192,8 @@ impl Pulled {
     ) -> anyhow::Result<Arc<Self>> {
         let source = Source::new(&config, &limits)?;
         Ok(Arc::new(Self {
+            host: Host::of(&config),
+            replica_outcomes: config.replica().map(|_| Outcomes::default()),
             config,
             limits,
             source,
@@ -193,16 +222,30 @@ impl Pulled {
         &self.context.counters
     }
 
-    /// Counters of the rules. `None` for an input without rules.
-    #[must_use]
-    pub fn rules(&self) -> Option<RuleCounters> {
-        self.config.kind.rules().map(|_| self.state().rules)
+    /// The recent scrapes, for the status.
+    pub(crate) fn outcomes(&self) -> &Outcomes {
+        self.replica_outcomes
+            .as_ref()
+            .unwrap_or(&self.counters().outcomes)
     }
 
-    /// Whether the last scrape was good; `None` before the first.
+    /// Counters of the rules. `None` for an input without rules, or with replicas.
     #[must_use]
-    pub fn is_up(&self) -> Option<bool> {
-        self.state().last.as_ref().map(|(result, _)| result.is_ok())
+    pub fn rules(&self) -> Option<RuleCounters> {
+        self.config
+            .kind
+            .rules()
+            .filter(|_| !self.has_replicas())
+            .map(|_| self.state().rules)
+    }
+
+    /// Whether the last scrape was good, for all replicas; `None` before the first.
+    #[must_use]
+    pub fn is_up(self: &Arc<Self>) -> Option<bool> {
+        self.members()
+            .iter()
+            .filter_map(|member| Some(member.last_result()?.is_ok()))
+            .min()
     }
 
     /// The result of the last scrape; `None` before the first.
@@ -214,10 +257,14 @@ impl Pulled {
     /// Whether the last successful scrape has returned any metric.
     #[must_use]
     pub fn has_data(&self) -> bool {
+        self.state().good.as_ref().is_some_and(|good| good.has_data)
+    }
+
+    /// The number of series in the last good result, unless it is a page.
+    pub(crate) fn kept_series(&self) -> usize {
         let state = self.state();
-        state.good.as_ref().is_some_and(|good| {
-            !good.families.is_empty() || good.page.as_ref().is_some_and(|page| !page.is_empty())
-        })
+        let families = state.good.iter().flat_map(|good| good.families.iter());
+        families.map(|family| family.samples.len()).sum()
     }
 
     /// Whether no scrape has run for this long.
@@ -245,11 +292,18 @@ impl Pulled {
             return Some(self.snapshot(&self.state(), None, Err(error)));
         }
         let mut ended = self.ended.subscribe();
-        let _waiting = Waiting::new(&self.waiting);
-        let mine = self.begin(wait)?;
-        let waited = ended.wait_for(|number| *number >= mine);
-        if tokio::time::timeout_at(wait.into(), waited).await.is_err() {
-            return Some(self.late());
+        let _waiting = Waiting::new(self);
+        let timeout = wait - deadlines.now;
+        let mut may_repeat = self.config.kind.is_prometheus() && self.is_running();
+        loop {
+            let mine = self.begin(timeout)?;
+            let waited = ended.wait_for(|number| *number >= mine);
+            if tokio::time::timeout_at(wait.into(), waited).await.is_err() {
+                return Some(self.late());
+            }
+            if !std::mem::take(&mut may_repeat) || !self.has_failed_early(timeout) {
+                break;
+            }
         }
         let state = self.state();
         let good = state.good.clone().map(|good| good.families);
@@ -260,13 +314,23 @@ impl Pulled {
         })
     }
 
+    /// Whether the last scrape may have failed only because another request has started it, earlier or with less time.
+    fn has_failed_early(&self, timeout: Duration) -> bool {
+        let state = self.state();
+        let Some((Err(_), took)) = state.last else {
+            return false;
+        };
+        state.running || state.first_timeout < timeout || took >= state.first_timeout
+    }
+
     /// The last good result, for a request that has timed out.
     fn late(&self) -> Snapshot {
         self.counters().timeouts.fetch_add(1, Ordering::Relaxed);
         let state = self.state();
         // A direct scrape of a slow page has no series either.
-        let young =
-            |good: &LastSuccess| good.at.elapsed() <= self.limits.stale_max && good.page.is_none();
+        let young = |good: &LastSuccess| {
+            good.at.elapsed() <= self.limits.stale_max && !self.config.kind.is_prometheus()
+        };
         let Some(good) = state.good.clone().filter(young) else {
             return self.snapshot(
                 &state,
@@ -285,11 +349,9 @@ impl Pulled {
         result: Result<(), Failure>,
     ) -> Snapshot {
         Snapshot {
-            page: state
-                .good
-                .as_ref()
-                .filter(|_| result.is_ok())
-                .and_then(|good| good.page.clone()),
+            input: self.name().to_owned(),
+            is_replica: self.replica_outcomes.is_some(),
+            page: state.page.clone().filter(|_| result.is_ok()),
             families: families.unwrap_or_default(),
             labels: self.config.labels.clone(),
             jmx: self.source.is_jmx().then(|| snapshot::JmxScrapeStats {
@@ -306,11 +368,12 @@ impl Pulled {
     }
 
     /// Returns the number of the running scrape. Starts one if none is running. `None` if too many others are running.
-    fn begin(self: &Arc<Self>, wait: Instant) -> Option<u64> {
+    fn begin(self: &Arc<Self>, timeout: Duration) -> Option<u64> {
         let mut state = self.state();
         state.touched = Some(Instant::now());
         if state.running {
             self.counters().shared.fetch_add(1, Ordering::Relaxed);
+            state.longest_timeout = state.longest_timeout.max(timeout);
             return Some(state.begun);
         }
         let permit = match &self.context.permits {
@@ -318,23 +381,15 @@ impl Pulled {
             None => None,
         };
         state.running = true;
+        state.first_timeout = timeout;
+        state.longest_timeout = timeout;
         state.begun += 1;
         let number = state.begun;
         drop(state);
         self.counters().scrapes.fetch_add(1, Ordering::Relaxed);
-        let now = Instant::now();
-        let end = now
-            + wait
-                .saturating_duration_since(now)
-                .max(self.scrape_timeout() * 2);
-        let end = if self.config.kind.is_prometheus() {
-            wait
-        } else {
-            end
-        };
         let pulled = Arc::clone(self);
         self.tasks
-            .spawn(async move { pulled.run(number, end, permit).await });
+            .spawn(async move { pulled.run(number, timeout, permit).await });
         Some(number)
     }
 
@@ -343,10 +398,25 @@ impl Pulled {
         self.config.timeout.unwrap_or(self.limits.scrape_timeout)
     }
 
+    /// How long the running scrape may take. A request that joins it can extend this time.
+    fn time_limit(&self) -> Duration {
+        let longest = self.state().longest_timeout;
+        if self.config.kind.is_prometheus() {
+            longest
+        } else {
+            longest.max(self.scrape_timeout() * 2)
+        }
+    }
+
     /// Returns when the running scrape is overdue, with the reason.
-    async fn until_overdue(&self, end: Instant) -> Failure {
+    async fn until_overdue(&self, start: Instant) -> Failure {
+        let timed_out = async {
+            while start.elapsed() < self.time_limit() {
+                tokio::time::sleep_until((start + self.time_limit()).into()).await;
+            }
+        };
         let reason = tokio::select! {
-            () = tokio::time::sleep_until(end.into()) => "the scrape timed out",
+            () = timed_out => "the scrape timed out",
             () = self.until_abandoned() => "cancelled, because no client was waiting for the result",
         };
         Failure(reason.to_owned())
@@ -368,13 +438,24 @@ impl Pulled {
         }
     }
 
-    async fn run(self: Arc<Self>, number: u64, end: Instant, permit: Option<OwnedSemaphorePermit>) {
+    async fn run(
+        self: Arc<Self>,
+        number: u64,
+        timeout: Duration,
+        permit: Option<OwnedSemaphorePermit>,
+    ) {
         let start = Instant::now();
-        let mut scrape = std::pin::pin!(self.source.scrape(end));
+        let absence = self.state().absence.clone();
+        let mut scrape = std::pin::pin!(async {
+            match absence {
+                Some(failure) => Err(failure),
+                None => self.source.scrape(start + self.time_limit(), timeout).await,
+            }
+        });
         let mut is_failure_counted = false;
         let result = tokio::select! {
             result = &mut scrape => result,
-            failure = self.until_overdue(end) => {
+            failure = self.until_overdue(start) => {
                 if self.source.is_jmx() {
                     self.report_overdue(start.elapsed());
                     is_failure_counted = true;
@@ -385,14 +466,45 @@ impl Pulled {
             }
         };
         match &result {
-            Ok(_) => self.counters().outcomes.succeed(),
+            Ok(_) => self.outcomes().succeed(),
             Err(_) if is_failure_counted => {}
             Err(failure) => self.count_failure(&failure.0),
         }
 
         self.finish(result, start.elapsed());
+        self.release_page();
         drop(permit);
         self.ended.send_replace(number);
+    }
+
+    /// Frees the page unless a request waits for it, because no later request can use it.
+    fn release_page(&self) {
+        if *self.waiting.borrow() == 0 {
+            self.state().page = None;
+        }
+    }
+
+    /// Shows the input as failing, because its page was evicted after the scrape.
+    pub(crate) fn report_eviction(&self) {
+        let mut state = self.state();
+        if std::mem::replace(&mut state.was_evicted, true) {
+            return;
+        }
+        let failure = Failure::from(Evicted);
+        self.count_failure(&failure.0);
+        self.log_failure(&mut state, &failure);
+        state.last = Some((Err(failure), Duration::ZERO));
+    }
+
+    fn log_failure(&self, state: &mut State, Failure(error): &Failure) {
+        if state.logged_reasons.is_new(error) {
+            warn!(
+                input = self.name(),
+                replica = self.config.replica(),
+                error,
+                "scraping this input failed; retrying on the next request"
+            );
+        }
     }
 
     /// Shows the input as failing while its scrape continues.
@@ -406,7 +518,7 @@ impl Pulled {
     }
 
     fn count_failure(&self, reason: &str) {
-        self.counters().outcomes.record(
+        self.outcomes().record(
             Setback::Failed,
             "a scrape failed",
             reason,
@@ -423,32 +535,38 @@ impl Pulled {
         let result = match result {
             Ok(scraped) => {
                 let families = self.limited(scraped.families);
-                if let Some(page) = &scraped.page {
+                let mut has_data = !families.is_empty();
+                if let Some(slot) = &scraped.page
+                    && let Ok(page) = slot.with(|it| Arc::clone(&it.page))
+                {
+                    has_data = !page.is_empty();
                     self.counters()
                         .dropped
                         .fetch_add(page.dropped, Ordering::Relaxed);
                 }
                 state.good = Some(LastSuccess {
                     families: Arc::new(families),
-                    page: scraped.page,
+                    has_data,
                     at: Instant::now(),
                 });
+                state.page = scraped.page;
                 state.rules = scraped.rules;
-                state.logged_reasons.clear();
-                if matches!(state.last, Some((Err(_), _))) {
-                    info!(input, "this input has recovered");
+                // This page may be evicted like the previous one, so it is no recovery yet.
+                if !std::mem::take(&mut state.was_evicted) {
+                    state.logged_reasons.clear();
+                    if matches!(state.last, Some((Err(_), _))) {
+                        info!(
+                            input,
+                            replica = self.config.replica(),
+                            "this input has recovered"
+                        );
+                    }
                 }
                 debug!(input, took_ms = took.as_millis(), "scraped this input");
                 Ok(())
             }
             Err(failure) => {
-                let error = failure.to_string();
-                if state.logged_reasons.is_new(&error) {
-                    warn!(
-                        input,
-                        error, "scraping this input failed; retrying on the next request"
-                    );
-                }
+                self.log_failure(&mut state, &failure);
                 Err(failure)
             }
         };

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use exposition::Family;
-use exposition::source::Source;
 use jmx_rules::RuleCounters;
+
+use crate::memory::{Evicted, Slot};
 
 /// Result of a scrape.
 #[derive(Debug, Default)]
@@ -14,7 +15,7 @@ pub struct Scraped {
     /// Counters of the rules. All are zero for an input without rules.
     pub rules: RuleCounters,
     /// The page of a Prometheus input.
-    pub page: Option<Arc<Source>>,
+    pub page: Option<Arc<Slot>>,
 }
 
 /// Why a scrape failed.
@@ -24,6 +25,12 @@ pub struct Failure(pub String);
 
 impl From<http_client::Error> for Failure {
     fn from(error: http_client::Error) -> Self {
+        Self(error.to_string())
+    }
+}
+
+impl From<Evicted> for Failure {
+    fn from(error: Evicted) -> Self {
         Self(error.to_string())
     }
 }

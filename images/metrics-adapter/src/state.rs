@@ -40,6 +40,8 @@ pub(crate) struct AppState {
     pub renders: Semaphore,
     /// Pulled metrics whose omitted series have been logged.
     pub logged_names: Mutex<BTreeSet<String>>,
+    /// The metrics and inputs of the last response that has omitted any series.
+    pub last_omitted: Mutex<String>,
     live: Mutex<Arc<Live>>,
 }
 
@@ -51,7 +53,7 @@ pub(crate) struct Live {
     /// Targets of `/probe`.
     pub probes: Arc<Probes>,
     /// `None` without `--pod-metrics`.
-    pub sidecars: Option<Sidecars>,
+    pub sidecars: Option<Arc<Sidecars>>,
     pub auth: Auth,
     pub web: WebConfig,
 }
@@ -106,6 +108,7 @@ impl AppState {
             sending: LargeResponses::default(),
             renders: Semaphore::new(RENDERS_MAX),
             logged_names: Mutex::default(),
+            last_omitted: Mutex::default(),
             live: Mutex::new(Arc::new(live)),
         })
     }
@@ -128,7 +131,7 @@ impl Live {
     pub(crate) fn inputs(&self) -> Vec<Arc<Pulled>> {
         self.sidecars
             .iter()
-            .flat_map(Sidecars::inputs)
+            .flat_map(|sidecars| sidecars.inputs())
             .chain(self.pulled.iter().cloned())
             .collect()
     }
@@ -159,10 +162,14 @@ impl Live {
             Some(probes) => Arc::new(probes.with(modules, targets)),
             None => Arc::new(Probes::new(modules, targets, limits)),
         };
+        let pulled: Vec<_> = pulled.collect::<anyhow::Result<_>>()?;
+        let sidecars = config
+            .pod_metrics
+            .then(|| Sidecars::new(config.pod_expect, &pulled, limits));
         let live = Self {
-            pulled: pulled.collect::<anyhow::Result<_>>()?,
+            pulled,
             probes,
-            sidecars: config.pod_metrics.then(Sidecars::default),
+            sidecars,
             auth: Auth::new(config.web.users.clone()),
             web: config.web,
         };

@@ -3,6 +3,8 @@
 //! Only a few responses are rendered concurrently, which bounds memory. The registry of pushed series is locked for
 //! one slice of a response at a time, so that incoming lines are not delayed.
 
+mod gather;
+mod omitted;
 mod probe;
 mod render;
 mod response;

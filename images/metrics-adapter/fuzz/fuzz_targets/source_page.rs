@@ -11,6 +11,7 @@ fn check(text: &str) {
     let options = |is_open_metrics| Options {
         is_open_metrics,
         labels: &[],
+        is_replica: false,
         series_max: 1_000,
     };
     let Ok(source) = Source::parse(text, options(text.ends_with("# EOF\n"))).map(Arc::new) else {

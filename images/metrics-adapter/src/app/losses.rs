@@ -7,8 +7,9 @@ use management::facts::{Facts, Loss};
 use statsd::registry;
 
 use crate::ingest::ListenerCounters;
+use crate::memory::BUDGET;
 use crate::pull::Pulled;
-use crate::state;
+use crate::state::AppState;
 
 const OVERFLOW: Loss = Loss::warning(
     "overflow",
@@ -47,8 +48,13 @@ const DROPPED: Loss = Loss::warning(
 );
 const OMITTED: Loss = Loss::warning(
     "omitted series",
-    "series were omitted from scrapes as duplicates, or for a conflicting name or type",
-    "rename these metrics, or give their inputs different labels",
+    "series were omitted from scrapes as duplicates, or for a conflicting name or type, counted in each scrape",
+    "remove the duplicates at their source, or rename the metric in a mapping or rule",
+);
+const EVICTED: Loss = Loss::warning(
+    "memory",
+    "times, the largest source was dropped near the memory limit",
+    "raise the container's memory limit, or let Prometheus scrape this source directly",
 );
 
 pub(super) fn count_pushed(
@@ -67,22 +73,30 @@ pub(super) fn count_pushed(
 
 pub(super) fn count_pulled<'a>(
     inputs: impl Iterator<Item = &'a Arc<Pulled>>,
-    page: &state::Counters,
+    app: &AppState,
     facts: &mut Facts,
 ) {
-    facts.count(
-        DROPPED,
-        inputs
-            .map(|input| input.counters().dropped.load(Relaxed))
-            .sum(),
-    );
+    let mut dropped = 0;
+    let mut names = Vec::new();
+    for input in inputs {
+        let count = input.counters().dropped.load(Relaxed);
+        dropped += count;
+        names.extend((count > 0).then_some(input.name()));
+    }
+    facts.count_with_error(DROPPED, dropped, &names.join(", "));
+
+    let (evictions, input) = BUDGET.evictions();
+    facts.count_with_error(EVICTED, evictions, &input);
+
+    let page = &app.counters;
     let omitted = [
         &page.series_dropped,
         &page.pushed_left_out,
         &page.pulled_left_out,
     ];
-    facts.count(
+    facts.count_with_error(
         OMITTED,
         omitted.iter().map(|counter| counter.load(Relaxed)).sum(),
+        &app.last_omitted.lock(),
     );
 }

@@ -19,14 +19,29 @@ const REPAIR_LINES: &str =
 /// Adds the results of the last scrapes and the counters of the sockets. No input is scraped for this.
 pub(super) fn describe(app: &AppState, facts: &mut Facts) {
     let live = app.live();
-    let inputs = live.inputs();
+    let configured = live.inputs();
+    let inputs: Vec<_> = configured.iter().flat_map(Pulled::members).collect();
     facts.note("metrics endpoint", &app.listener.addr().to_string());
     add_scraped("Pulled inputs", &inputs, Duration::MAX, facts);
     // A target that is not probed any more may have been removed on purpose.
     let targets = live.probes.sessions();
     add_scraped("Targets", &targets, event_lifetime(), facts);
 
-    let mut has_data = inputs.iter().chain(&targets).any(|input| input.has_data());
+    add_unexplained_addresses(&configured, facts);
+    if live.sidecars.as_ref().is_some_and(|it| it.is_alone()) {
+        let remedy = "let the sidecars share this container's network, or remove --pod-metrics";
+        facts.report(
+            Level::Warning,
+            "pod",
+            "--pod-metrics finds no other process",
+            remedy,
+        );
+    }
+
+    let mut has_data = inputs
+        .iter()
+        .chain(&targets)
+        .any(|input| input.has_data() && !input.config().kind.is_sidecar());
     if let Some(ingest) = &app.ingest {
         let listeners = ingest.listener_counters();
         let counters = ingest.counters();
@@ -47,10 +62,26 @@ pub(super) fn describe(app: &AppState, facts: &mut Facts) {
         }
         add_relays(&ingest.relay_counters(), facts);
     }
-    losses::count_pulled(inputs.iter().chain(&targets), &app.counters, facts);
+    losses::count_pulled(configured.iter().chain(&targets), app, facts);
     if !has_data {
         let remedy = "check that the application sends to an input's address, or that the adapter is scraped and its rules match";
         facts.report(Level::Warning, "data", "no input has any data", remedy);
+    }
+}
+
+fn add_unexplained_addresses(inputs: &[Arc<Pulled>], facts: &mut Facts) {
+    let mut causes = Vec::new();
+    for input in inputs {
+        if let Some((host, count)) = input.unexplained_addresses() {
+            causes.push(format!(
+                "the input {} reads only one of the {count} addresses of {host}",
+                input.name()
+            ));
+        }
+    }
+    if !causes.is_empty() {
+        let remedy = "in the configuration file, give the input `replicas: true` to read each address, or `replicas: false` for a load balancer";
+        facts.report(Level::Warning, "replicas", &causes.join("; "), remedy);
     }
 }
 
@@ -64,7 +95,7 @@ fn add_scraped(title: &str, inputs: &[Arc<Pulled>], failure_lifetime: Duration, 
     let mut inputs = inputs.to_vec();
     inputs.sort_by_key(|input| input.is_up() != Some(false));
     for input in &inputs {
-        let problem = input.counters().outcomes.assess();
+        let problem = input.outcomes().assess();
         let (level, state) = match input.last_result() {
             None => (Level::Warning, "not scraped yet".to_owned()),
             Some(Ok(())) => match problem {
@@ -84,7 +115,7 @@ fn add_scraped(title: &str, inputs: &[Arc<Pulled>], failure_lifetime: Duration, 
         table.add(
             level,
             &[
-                &input.name(),
+                &input.config().title(),
                 &state,
                 &input.config().kind.address(),
                 &counters.scrapes.load(Relaxed),

@@ -35,6 +35,10 @@ pub struct Args {
     /// Also serve the metrics of all our sidecars in the pod
     #[arg(long)]
     pub pod_metrics: bool,
+    /// Images that --pod-metrics reports as down whenever they do not run, separated by commas. Repeat a name for
+    /// several processes
+    #[arg(long, value_name = "IMAGES", value_delimiter = ',')]
+    pub pod_expect: Vec<String>,
     /// Path of the metrics endpoint. In statsd_exporter mode, use `--web.telemetry-path`
     #[arg(long, value_name = "PATH", default_value = "/metrics", value_parser = http_path)]
     pub metrics_path: String,

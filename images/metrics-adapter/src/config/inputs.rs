@@ -7,6 +7,7 @@ use ::jmx::attach::Selector;
 use ::jmx::session::Target;
 use ::jmx::url::Address;
 use exposition::labels::is_label_name;
+use exposition::source::REPLICA;
 use jmx_rules::JmxConfig;
 use keystore::NameCheck;
 use management::settings::Field;
@@ -19,7 +20,7 @@ use super::keys::inputs::{
     TargetKeys,
 };
 use super::pulled::{JsonConfig, ModuleConfig, PulledConfig, PulledKind};
-use super::remote::{RemoteKind, credentials, remote};
+use super::remote::{Addressing, RemoteKind, credentials, remote};
 use super::{Args, Fingerprint, jmx, mapping, web};
 
 /// An input that is pulled.
@@ -39,9 +40,15 @@ pub(super) fn pulled(
     };
     let timeout = keys.timeout.map(|time| time.0);
     let start_delay = keys.start_delay.map(|time| time.0);
+    let labels = labels(keys.labels, &at.at("labels"))?;
+    if kind.addressing() == Addressing::Replicas && labels.iter().any(|(name, _)| name == REPLICA) {
+        return Err(at
+            .at("labels")
+            .error("`replicas: true` sets the label `replica`: give yours another name"));
+    }
     Ok(PulledConfig {
         name,
-        labels: labels(keys.labels, &at.at("labels"))?,
+        labels,
         timeout: timeout.or_else(|| rules?.scrape_timeout),
         start_delay: start_delay
             .or_else(|| Some(rules?.start_delay))

@@ -1,16 +1,17 @@
 //! Settings of pulled inputs and of modules for `/probe`.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use exposition::source::INPUT;
+use exposition::source::{INPUT, REPLICA};
 use jmx::attach::Selector;
 use jmx::session::Target;
 use jmx_rules::JmxConfig;
 use statsd::mapping::Mapping;
 
 use super::Fingerprint;
-use super::remote::Remote;
+use super::remote::{Addressing, Remote};
 
 /// A pulled input.
 #[derive(Clone, Debug)]
@@ -89,13 +90,16 @@ pub struct ModuleConfig {
 // === impl PulledConfig ===
 
 impl PulledConfig {
-    /// The input for one of our processes in the pod.
-    pub(crate) fn sidecar(name: String, admin: std::net::SocketAddr) -> Self {
+    /// The input for one of our processes in the pod. A process that has never run has no address.
+    pub(crate) fn sidecar(name: String, admin: Option<SocketAddr>) -> Self {
         let remote = Remote {
-            url: format!("http://{admin}/metrics"),
+            url: admin
+                .map(|admin| format!("http://{admin}/metrics"))
+                .unwrap_or_default(),
             credentials: None,
             headers: Vec::new(),
             tls: None,
+            addressing: Addressing::OneServer,
         };
         Self {
             labels: vec![(INPUT.to_owned(), name.clone())],
@@ -107,6 +111,37 @@ impl PulledConfig {
             timeout: None,
             start_delay: Duration::ZERO,
             fingerprint: Fingerprint::default(),
+        }
+    }
+
+    /// The input for one address of this input's host.
+    pub(crate) fn replica_at(&self, address: SocketAddr) -> Self {
+        let mut replica = self.clone();
+        replica
+            .labels
+            .push((REPLICA.to_owned(), address.ip().to_string()));
+        if let PulledKind::Jolokia { remote, .. }
+        | PulledKind::Prometheus { remote, .. }
+        | PulledKind::Json(JsonConfig { remote, .. }) = &mut replica.kind
+        {
+            remote.addressing = Addressing::Replica(address);
+        }
+        replica
+    }
+
+    /// The value of the label `replica`, for the result of [`Self::replica_at`].
+    pub(crate) fn replica(&self) -> Option<String> {
+        match self.kind.addressing() {
+            Addressing::Replica(address) => Some(address.ip().to_string()),
+            _ => None,
+        }
+    }
+
+    /// The name with any replica, for messages.
+    pub(crate) fn title(&self) -> String {
+        match self.replica() {
+            Some(replica) => format!("{} at {replica}", self.name),
+            None => self.name.clone(),
         }
     }
 
@@ -135,12 +170,37 @@ impl PulledKind {
         matches!(self, Self::Prometheus { .. })
     }
 
+    pub(crate) fn is_sidecar(&self) -> bool {
+        matches!(
+            self,
+            Self::Prometheus {
+                is_sidecar: true,
+                ..
+            }
+        )
+    }
+
+    /// The endpoint of an input over HTTP.
+    pub(crate) fn remote(&self) -> Option<&Remote> {
+        match self {
+            Self::Jolokia { remote, .. } | Self::Prometheus { remote, .. } => Some(remote),
+            Self::Json(json) => Some(&json.remote),
+            Self::Jmx { .. } | Self::Attach { .. } => None,
+        }
+    }
+
+    pub(crate) fn addressing(&self) -> Addressing {
+        self.remote()
+            .map_or(Addressing::OneServer, |remote| remote.addressing)
+    }
+
     /// The remedy that the status shows for a failed scrape.
     #[must_use]
     pub fn remedy(&self) -> &'static str {
         match self {
+            _ if self.is_sidecar() => "run `ctl pod`, and read the log of the sidecar's container",
             Self::Prometheus { .. } => {
-                "check that the source runs, and that its URL returns metrics in time and within --body-bytes-max"
+                "check that the source runs, that its URL returns metrics in time, and the input's credentials"
             }
             Self::Json(..) => {
                 "check that the application runs, that the URL returns JSON, and the input's credentials"

@@ -1,5 +1,6 @@
 //! Settings of inputs that are read over HTTP.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use keystore::{NameCheck, TlsOptions};
@@ -21,6 +22,20 @@ pub struct Remote {
     pub headers: Vec<(String, String)>,
     /// TLS settings for `https` URLs.
     pub tls: Option<Arc<rustls::ClientConfig>>,
+    pub addressing: Addressing,
+}
+
+/// What the addresses of a URL's host stand for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Addressing {
+    /// The configuration does not say. Any address is used.
+    Unstated,
+    /// All addresses lead to the same metrics.
+    OneServer,
+    /// Each address is a process of its own.
+    Replicas,
+    /// One of those processes.
+    Replica(SocketAddr),
 }
 
 /// Whether the configuration contains the host and port.
@@ -39,6 +54,16 @@ impl Remote {
         let rest = self.url.find("://").map_or(0, |at| at + 3);
         let end = self.url[rest..].find(['/', '?', '#', '\\']);
         self.url[..end.map_or(self.url.len(), |end| rest + end)].to_owned()
+    }
+
+    /// The URL's `host:port`.
+    pub(crate) fn authority(&self) -> Option<String> {
+        let url = reqwest::Url::parse(&self.url).ok()?;
+        Some(format!(
+            "{}:{}",
+            url.host_str()?,
+            url.port_or_known_default()?
+        ))
     }
 
     /// Replaces host and port of the URL.
@@ -60,9 +85,15 @@ pub(super) fn remote(
     env: &dyn Environment,
     remote_kind: RemoteKind,
 ) -> Result<Remote, ConfigError> {
+    let mut addressing = Addressing::OneServer;
     let url = match remote_kind {
         RemoteKind::Input => {
-            let UrlKeys { url } = at.deserialize()?;
+            let UrlKeys { url, replicas } = at.deserialize()?;
+            addressing = match replicas {
+                None => Addressing::Unstated,
+                Some(false) => Addressing::OneServer,
+                Some(true) => Addressing::Replicas,
+            };
             let url = url.ok_or_else(|| {
                 at.error("url is missing: expected the http or https address to read from")
             })?;
@@ -100,6 +131,7 @@ pub(super) fn remote(
         credentials,
         headers,
         tls,
+        addressing,
     })
 }
 

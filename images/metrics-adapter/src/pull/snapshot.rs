@@ -6,17 +6,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use exposition::labels::{self, Labels};
+use exposition::source::REPLICA;
 use exposition::{Family, Kind};
 
+use crate::memory::Slot;
 use crate::scrape::Failure;
 
 /// The metrics of one input for one request. They may be stale, or empty after an error.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
+    /// The name of the input.
+    pub input: String,
+    /// Whether the label `replica` tells this result from others of its input.
+    pub is_replica: bool,
     /// Metrics that were read.
     pub families: Arc<Vec<Family>>,
     /// The page of a Prometheus input, which has its labels already.
-    pub page: Option<Arc<exposition::source::Source>>,
+    pub page: Option<Arc<Slot>>,
     /// Labels that tell its series from those of other inputs.
     pub labels: Vec<(String, String)>,
     /// The metrics `jmx_scrape_*`.
@@ -141,7 +147,11 @@ fn join(same_name: &[InputFamily<'_>], conflicts: &mut Conflicts) -> Family {
             kind = Kind::Untyped;
         }
         for (own, value) in &family.samples {
-            let full = with_labels(own, &snapshot.labels);
+            let renamed = snapshot
+                .is_replica
+                .then(|| with_exported_replica(own))
+                .flatten();
+            let full = with_labels(renamed.as_ref().unwrap_or(own), &snapshot.labels);
             if !seen.insert(sorted(&full)) {
                 conflicts.series += 1;
             } else {
@@ -165,6 +175,18 @@ fn sorted(labels: &Labels) -> String {
     }
     pairs.sort_unstable();
     Labels::new(pairs).as_str().to_owned()
+}
+
+/// Renames a series' own label `replica`, if it has one.
+fn with_exported_replica(own: &Labels) -> Option<Labels> {
+    own.pairs().find(|(name, _)| *name == REPLICA)?;
+    let mut exported = REPLICA.to_owned();
+    while own.pairs().any(|(name, _)| name == exported) {
+        exported.insert_str(0, "exported_");
+    }
+    Some(Labels::new(own.pairs().map(|(name, value)| {
+        (if name == REPLICA { &*exported } else { name }, value)
+    })))
 }
 
 /// Labels of a series with those of its input; a label that is there already stays.

@@ -65,9 +65,9 @@ impl Source {
             PulledKind::Jolokia { remote, rules } => {
                 Self::Jolokia(Arc::new(Jolokia::new(remote, rules, body_bytes_max)?))
             }
-            PulledKind::Prometheus { remote, is_sidecar } => Self::Prometheus(Arc::new(
-                Prometheus::new(remote, &config.labels, *is_sidecar, *limits)?,
-            )),
+            PulledKind::Prometheus { remote, .. } => {
+                Self::Prometheus(Arc::new(Prometheus::new(remote, config, *limits)?))
+            }
             PulledKind::Json(json) => Self::Json(Arc::new(Json::new(json, body_bytes_max)?)),
         })
     }
@@ -77,8 +77,9 @@ impl Source {
         !matches!(self, Self::Json(_) | Self::Prometheus(_))
     }
 
-    /// Waits for the result as long as the connection lives. `end` only limits attaching to a JVM.
-    pub(super) async fn scrape(&self, end: Instant) -> Result<Scraped, Failure> {
+    /// Waits for the result as long as the connection lives. `end` only limits attaching to a JVM, and `timeout`
+    /// is announced to a Prometheus input.
+    pub(super) async fn scrape(&self, end: Instant, timeout: Duration) -> Result<Scraped, Failure> {
         match self {
             Self::Jmx(jvm) => {
                 let jvm = Arc::clone(jvm);
@@ -86,7 +87,7 @@ impl Source {
             }
             Self::Jolokia(jolokia) => jolokia.scrape().await,
             Self::Json(json) => json.scrape().await,
-            Self::Prometheus(input) => input.scrape().await,
+            Self::Prometheus(input) => input.scrape(timeout).await,
         }
     }
 

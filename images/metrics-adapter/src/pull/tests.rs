@@ -24,6 +24,8 @@ fn snapshot(input: &str, families: Vec<Family>) -> Snapshot {
         vec![("input".to_owned(), input.to_owned())]
     };
     Snapshot {
+        input: input.to_owned(),
+        is_replica: false,
         page: None,
         families: Arc::new(families),
         labels,

@@ -5,7 +5,8 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use exposition::{Family, Kind, Labels, Page};
 
-use super::render::{self, Encoding};
+use super::omitted::Omitted;
+use super::render::{self, Encoding, Output};
 use super::response;
 use crate::pull::{Deadlines, ProbeError};
 use crate::state::{AppState, Counters, Live};
@@ -59,8 +60,10 @@ pub(super) async fn respond(
         "1 if the target was scraped successfully, else 0",
         success,
     ));
-    render::pulled_families(app, &mut page, &[snapshot]).await;
+    let mut omitted = Omitted::default();
+    render::pulled_families(app, &mut page, &[snapshot], &mut omitted).await;
+    omitted.report(app);
     Counters::count(&app.counters.scrapes);
-    let body = render::finish(page, encoding).await;
+    let body = Output::new(encoding).finish(page).await;
     response::response(app, request, body, encoding)
 }

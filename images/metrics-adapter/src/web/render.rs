@@ -10,20 +10,18 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use axum::http::{HeaderMap, HeaderValue, header};
-use exposition::source::INPUT;
-use exposition::{Family, Format, Kind, Labels, Page};
+use exposition::{Family, Format, Kind, Page};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use statsd::registry::Cursor;
-use tokio::task::JoinSet;
-use tracing::warn;
 
-use crate::config::Mode;
+use super::gather;
+use super::omitted::Omitted;
+use crate::config::{Addressing, Mode};
+use crate::memory::BUDGET;
 use crate::metrics;
 use crate::pull::{Deadlines, Pulled, Snapshot, merge};
 use crate::state::{AppState, Counters, Live};
-
-const LOG_TARGET: &str = "metrics_adapter::web::page";
 
 /// Series that are written while the registry is locked, which takes about a tenth of a millisecond.
 const SLICE_SERIES: usize = 512;
@@ -41,6 +39,14 @@ pub(super) struct Encoding {
     pub(super) gzip: bool,
     /// Whether the client reads quoted UTF-8 names.
     reads_quotes: bool,
+    /// Whether the client negotiates the escaping of names, which came with Prometheus 3.
+    is_prometheus_3: bool,
+}
+
+/// The body of a response. It is compressed while the page is written, so that the whole text is never in memory.
+pub(super) struct Output {
+    gzip: bool,
+    encoder: Option<GzEncoder<Vec<u8>>>,
 }
 
 // === impl Encoding ===
@@ -58,6 +64,7 @@ impl Encoding {
         Self {
             format: Format::negotiate(&accept),
             reads_quotes: accept.contains("escaping=allow-utf-8"),
+            is_prometheus_3: accept.contains("escaping="),
             gzip,
         }
     }
@@ -97,26 +104,34 @@ pub(super) async fn render(
     names: Vec<String>,
 ) -> Vec<u8> {
     let start = Instant::now();
-    if let Some(sidecars) = &live.sidecars {
-        sidecars.refresh(&live.pulled, app.limits).await;
-    }
-    let (inputs, snapshots) = pulled(live, deadlines).await;
+    gather::reserve_memory(app, live);
+    let (inputs, mut snapshots): (Vec<_>, Vec<_>) =
+        gather::scrape(live, deadlines).await.into_iter().unzip();
     // The limit on connections also limits how many requests wait here.
     let _permit = app.renders.acquire().await;
+    let _turn = if snapshots.iter().any(|snapshot| snapshot.page.is_some()) {
+        let turn = BUDGET.turn().await;
+        gather::reserve_memory(app, live);
+        turn.make_room();
+        Some(turn)
+    } else {
+        None
+    };
+
     // statsd_exporter never serves OpenMetrics, so its users' queries have `le="1"`.
     let mut page = Page::new(encoding.format)
         .plain_bounds(app.mode == Mode::Statsd)
+        .scraper_normalizes_bounds(encoding.is_prometheus_3)
         .requested(names);
+    add_sources(&mut page, &inputs, &mut snapshots, encoding);
     // The first family with a name has it. So no application can hide the metrics of the process, and no pulled input
     // those of an application.
-    for source in snapshots.iter().flat_map(|snapshot| &snapshot.page) {
-        page.add_source(source, encoding.reads_quotes);
-    }
-    if inputs
-        .iter()
-        .any(|input| input.config().kind.is_prometheus())
-    {
-        page.family(&up(&inputs, &snapshots));
+    let shows_up = live.inputs().iter().any(|input| {
+        let kind = &input.config().kind;
+        kind.is_prometheus() || kind.addressing() == Addressing::Replicas
+    });
+    if shows_up {
+        families(&mut page, &gather::up(&inputs, &snapshots)).await;
     }
     families(&mut page, &metrics::of_exporter(app)).await;
     let before = page.left_out();
@@ -137,9 +152,13 @@ pub(super) async fn render(
     app.counters
         .pushed_left_out
         .fetch_add(pushed - before, Ordering::Relaxed);
-    pulled_families(app, &mut page, &snapshots).await;
-    source_families(app, &mut page).await;
-    let body = finish(page, encoding).await;
+    let mut omitted = Omitted::default();
+    omitted.add_pushed(page.incomplete());
+    pulled_families(app, &mut page, &snapshots, &mut omitted).await;
+    let mut output = Output::new(encoding);
+    source_families(app, &mut page, &mut output, &mut omitted).await;
+    omitted.report(app);
+    let body = output.finish(page).await;
     Counters::count(&app.counters.scrapes);
     let micros = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
     app.counters
@@ -148,62 +167,54 @@ pub(super) async fn render(
     body
 }
 
-/// Scrapes all pulled inputs at the same time. Returns the results in the order of the inputs.
-async fn pulled(live: &Live, deadlines: Deadlines) -> (Vec<Arc<Pulled>>, Vec<Snapshot>) {
-    let inputs = live.inputs();
-    let mut scrapes = JoinSet::new();
-    for (index, pulled) in inputs.iter().enumerate() {
-        let pulled = Arc::clone(pulled);
-        scrapes.spawn(async move { (index, pulled.scrape(deadlines).await) });
-    }
-    // The log has the panic of a task that ended without a result.
-    let mut snapshots = Vec::with_capacity(scrapes.len());
-    while let Some(snapshot) = scrapes.join_next().await {
-        snapshots.extend(snapshot);
-    }
-    snapshots.sort_unstable_by_key(|(index, _)| *index);
-    snapshots
-        .into_iter()
-        .filter_map(|(index, snapshot)| Some((Arc::clone(&inputs[index]), snapshot?)))
-        .collect()
-}
-
-/// Says which inputs are on this page. A sidecar that requires a token is neither up nor down.
-fn up(inputs: &[Arc<Pulled>], snapshots: &[Snapshot]) -> Family {
-    let mut samples = Vec::new();
+/// Adds the pages of Prometheus inputs. An input whose page was evicted has failed.
+fn add_sources(
+    page: &mut Page,
+    inputs: &[Arc<Pulled>],
+    snapshots: &mut [Snapshot],
+    encoding: Encoding,
+) {
     for (input, snapshot) in inputs.iter().zip(snapshots) {
-        let is_up = snapshot.error.is_none();
-        let is_private = is_up && snapshot.page.is_none() && input.config().kind.is_prometheus();
-        if !is_private {
-            samples.push((
-                Labels::new([(INPUT, input.name())]),
-                f64::from(u8::from(is_up)),
-            ));
+        if let Some(slot) = &snapshot.page
+            && let Err(evicted) = slot.with(|it| page.add_source(&it.page, encoding.reads_quotes))
+        {
+            input.report_eviction();
+            snapshot.error = Some(evicted.into());
         }
-    }
-    Family {
-        name: crate::prometheus::UP.to_owned(),
-        help: "1 if this input's last scrape succeeded, else 0".to_owned(),
-        kind: Kind::Gauge,
-        samples,
     }
 }
 
 /// Writes the families that only Prometheus inputs have.
-async fn source_families(app: &AppState, page: &mut Page) {
+async fn source_families(
+    app: &AppState,
+    page: &mut Page,
+    output: &mut Output,
+    omitted: &mut Omitted,
+) {
     while page.write_source_family() {
+        if output.gzip && page.written().len() >= SLICE_BYTES {
+            output.compress(page.written()).await;
+            page.written().clear();
+        }
         tokio::task::coop::consume_budget().await;
     }
-    let (omitted, names) = page.omitted_from_sources();
+    let (count, omissions) = page.omitted_from_sources();
     app.counters
         .pulled_left_out
-        .fetch_add(omitted, Ordering::Relaxed);
-    log_omitted(app, names);
+        .fetch_add(count, Ordering::Relaxed);
+    for omission in omissions {
+        omitted.add(&omission.metric, &omission.input);
+    }
 }
 
 /// Merges and writes pulled metrics. Conflicts between inputs are counted. So are series that are left out, mostly
-/// because another metric has their name, and each such name is logged once.
-pub(super) async fn pulled_families(app: &AppState, page: &mut Page, snapshots: &[Snapshot]) {
+/// because another metric has their name.
+pub(super) async fn pulled_families(
+    app: &AppState,
+    page: &mut Page,
+    snapshots: &[Snapshot],
+    omitted: &mut Omitted,
+) {
     let counters = &app.counters;
     let (merged, conflicts) = merge(snapshots);
     counters
@@ -218,19 +229,11 @@ pub(super) async fn pulled_families(app: &AppState, page: &mut Page, snapshots: 
     counters
         .pulled_left_out
         .fetch_add(page.left_out() - before, Ordering::Relaxed);
-    log_omitted(app, &refused);
-}
-
-fn log_omitted(app: &AppState, names: &[String]) {
-    for name in names {
-        let mut logged_names = app.logged_names.lock();
-        if logged_names.len() < LOGGED_NAMES_MAX && logged_names.insert(name.clone()) {
-            warn!(
-                target: LOG_TARGET,
-                metric = name,
-                "omitting series of a pulled metric because of a name conflict or an invalid value"
-            );
-        }
+    for name in &refused {
+        omitted.add_pulled(name, snapshots);
+    }
+    if conflicts.series > 0 {
+        omitted.add_duplicates(merged.iter().map(AsRef::as_ref), snapshots);
     }
 }
 
@@ -256,23 +259,42 @@ async fn families<F: Borrow<Family>>(page: &mut Page, families: &[F]) -> Vec<Str
     refused
 }
 
-/// Returns the response body. A small one gets the format of gzip too, because the header says so, but is not
-/// compressed.
-pub(super) async fn finish(page: Page, encoding: Encoding) -> Vec<u8> {
-    let body = page.finish();
-    if !encoding.gzip {
-        return body;
+// === impl Output ===
+
+impl Output {
+    pub(super) fn new(encoding: Encoding) -> Self {
+        Self {
+            gzip: encoding.gzip,
+            encoder: None,
+        }
     }
-    let level = if body.len() < GZIP_BYTES_MIN {
-        Compression::none()
-    } else {
-        Compression::fast()
-    };
-    let mut encoder = GzEncoder::new(Vec::with_capacity(body.len() / 8 + 64), level);
-    for slice in body.chunks(SLICE_BYTES) {
-        // Writing to memory cannot fail.
-        let _ = encoder.write_all(slice);
-        tokio::task::yield_now().await;
+
+    /// A small body gets the format of gzip too, because the header says so, but is not compressed.
+    async fn compress(&mut self, text: &[u8]) {
+        let level = if text.len() < GZIP_BYTES_MIN {
+            Compression::none()
+        } else {
+            Compression::fast()
+        };
+        let encoder = self
+            .encoder
+            .get_or_insert_with(|| GzEncoder::new(Vec::with_capacity(text.len() / 8 + 64), level));
+        for slice in text.chunks(SLICE_BYTES) {
+            // Writing to memory cannot fail.
+            let _ = encoder.write_all(slice);
+            tokio::task::yield_now().await;
+        }
     }
-    encoder.finish().unwrap_or_default()
+
+    /// Adds the rest of the page, and returns the body.
+    pub(super) async fn finish(mut self, page: Page) -> Vec<u8> {
+        let rest = page.finish();
+        if !self.gzip {
+            return rest;
+        }
+        self.compress(&rest).await;
+        self.encoder
+            .and_then(|encoder| encoder.finish().ok())
+            .unwrap_or_default()
+    }
 }

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use management::Slot;
 
 use super::render;
+use crate::memory::BUDGET;
 use crate::state::{AppState, Counters};
 
 /// Returns the decoded parameters of a query in their order. An invalid query has none.
@@ -25,7 +26,7 @@ pub(super) fn response(
     let count = std::sync::atomic::Ordering::Relaxed;
     app.counters.bytes_out.fetch_add(body.len() as u64, count);
     let body = match request.extensions.get::<Slot>() {
-        Some(slot) => Body::from(app.sending.send(body, slot.clone())),
+        Some(slot) => Body::from(BUDGET.count_until_sent(app.sending.send(body, slot.clone()))),
         None => Body::from(body),
     };
     let headers = [

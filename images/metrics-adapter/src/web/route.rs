@@ -13,12 +13,10 @@ use super::response::{busy, query, response};
 use super::{probe, render};
 use crate::auth::Verdict;
 use crate::config::{Mode, PullLimits};
+use crate::http_source::TIMEOUT_HEADER;
 use crate::pull::Deadlines;
 use crate::state::{AppState, Counters, Live};
 use crate::watched_rules::FailedVersion;
-
-/// Header with the timeout of the scraper.
-const TIMEOUT_HEADER: &str = "x-prometheus-scrape-timeout-seconds";
 
 pub(super) async fn respond(app: &AppState, request: &Parts) -> Response {
     if crate::prometheus::is_own_request(&request.headers) {

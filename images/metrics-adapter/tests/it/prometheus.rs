@@ -1,30 +1,23 @@
-//! Tests inputs of the type `prometheus`: bad sources, the pod's sidecars, and a real Prometheus.
+//! Tests inputs of the type `prometheus`: bad sources, omitted series and the pod's sidecars.
 
-use std::collections::BTreeSet;
+mod fetching;
+mod memory_limit;
+mod replicas;
+mod stored;
+
 use std::io::Write;
-use std::net::SocketAddr;
 
 use flate2::write::GzEncoder;
+use management::pod::memory;
 use testing::server::{Server, respond};
 use testing::wait::{until, until_some};
-use testing::{Child, free_address, http, needs, promtool, python};
+use testing::{free_address, needs, promtool};
 
 use crate::support::adapter::{Adapter, command, get, run};
 
-/// An application with each type of Python's client.
-const APPLICATION: &str = "
-import sys, time
-from prometheus_client import *
-registry = CollectorRegistry()
-Counter('orders', 'Orders', ['shop'], registry=registry).labels('a\"\\\\\\n').inc(3, {'trace': '7'})
-Gauge('größe', 'Size', registry=registry).set(-1.5e-9)
-Histogram('wait', 'Wait', registry=registry).observe(0.3, {'trace': '8'})
-Summary('work', 'Work', registry=registry).observe(2)
-Info('build', 'Build', registry=registry).info({'version': '1'})
-Enum('mode', 'Mode', states=['on', 'off'], registry=registry)
-start_http_server(int(sys.argv[1]), sys.argv[2], registry)
-time.sleep(600)
-";
+fn findings(adapter: &Adapter) -> String {
+    get(adapter.admin, "/mgmt/v1/status", &[]).json()["service"]["findings"].to_string()
+}
 
 fn start(flags: &[String]) -> Adapter {
     let mut command = command(&["--listen=127.0.0.1:0", "--statsd-listen=127.0.0.1:0"]);
@@ -165,66 +158,77 @@ fn the_sidecars_of_the_pod_are_added_unless_they_need_a_token() {
     });
 }
 
-/// The series that Prometheus has stored for a job, without the labels of the target and the input.
-fn stored(prometheus: SocketAddr, job: &str) -> Option<BTreeSet<String>> {
-    let response = http::get(
-        prometheus,
-        &format!("/api/v1/query?query=%7Bjob=%22{job}%22%7D"),
-    )
-    .ok()
-    .filter(|it| it.status == 200)?;
-    let mut all = BTreeSet::new();
-    for mut series in response.json()["data"]["result"]
-        .as_array()?
-        .iter()
-        .cloned()
-    {
-        let name = series["metric"]["__name__"].as_str()?;
-        if name.ends_with("up") || name.starts_with("scrape_") {
-            continue;
-        }
-        series["metric"]
-            .as_object_mut()?
-            .retain(|name, _| !["job", "instance", "input"].contains(&name.as_str()));
-        all.insert(format!("{} {}", series["metric"], series["value"][1]));
+#[test]
+fn a_sidecar_that_fails_at_its_start_is_down() {
+    if !needs::is_in_own_network("prometheus::a_sidecar_that_fails_at_its_start_is_down") {
+        return;
     }
-    (!all.is_empty()).then_some(all)
+    let adapter = start(&["--pod-metrics".to_owned()]);
+    until("the adapter misses both neighbours and data", || {
+        let has_own_metrics = adapter.metrics().contains("mgmt_live");
+        let findings = findings(&adapter);
+        has_own_metrics
+            && findings.contains("finds no other process")
+            && findings.contains("no input has any data")
+    });
+
+    memory::report_failed_start("log-sidecar", memory::Absence::Misconfigured);
+    until("the failure shows", || {
+        adapter
+            .metrics()
+            .contains("sidecar_up{input=\"log-sidecar\"} 0")
+    });
+    assert!(findings(&adapter).contains("its configuration is invalid"));
+    assert!(!findings(&adapter).contains("no other process"));
 }
 
 #[test]
-fn prometheus_stores_the_same_series_directly_and_through_the_adapter() {
-    let Some(programs) = python::programs(python::PROMETHEUS_CLIENT) else {
+fn an_expected_sidecar_is_down_although_the_pod_does_not_remember_it() {
+    if !needs::is_in_own_network(
+        "prometheus::an_expected_sidecar_is_down_although_the_pod_does_not_remember_it",
+    ) {
         return;
+    }
+    let expect = "--pod-expect=metrics-adapter,metrics-adapter";
+    assert_eq!(run(&[expect, "check"]).status.code(), Some(2));
+    let adapter = start(&["--pod-metrics", expect].map(str::to_owned));
+    let shows = |name: &str, value: u8| {
+        let page = adapter.metrics();
+        page.contains(&format!(
+            "sidecar_up{{input=\"metrics-adapter@{name}\"}} {value}"
+        )) && page.matches("sidecar_up{").count() == 2
     };
-    let [source, web] = [free_address(), free_address()];
-    let _application = Child::start(testing::child::command(
-        programs.join("python").to_str().unwrap(),
-        &[
-            "-c",
-            APPLICATION,
-            &source.port().to_string(),
-            &source.ip().to_string(),
-        ],
-    ));
-    let adapter = start(&[format!("--prometheus=http://{source}/metrics")]);
+    until("the second process is missed", || shows("2", 0));
 
-    let dir = tempfile::tempdir().unwrap();
-    let jobs = [("direct", source), ("merged", adapter.page)].map(|(job, target)| serde_json::json!({"job_name": job, "scrape_interval": "2s", "static_configs": [{"targets": [target]}]}));
-    std::fs::write(
-        dir.path().join("prometheus.yml"),
-        serde_json::json!({"scrape_configs": jobs}).to_string(),
-    )
-    .unwrap();
-    let mut prometheus = needs::command("prometheus");
-    prometheus.current_dir(&dir).args([
-        "--config.file=prometheus.yml",
-        "--storage.tsdb.path=data",
-        &format!("--web.listen-address={web}"),
-    ]);
-    let _prometheus = Child::start(prometheus);
+    let neighbour = start(&[]);
+    let name = neighbour.admin.to_string();
+    until("it runs", || shows(&name, 1));
+    neighbour.child.signal(testing::Signal::SIGTERM);
+    until("it is missed under the same name", || {
+        shows(&name, 0) && findings(&adapter).contains("is expected, but not running")
+    });
+}
 
-    let [direct, merged] =
-        ["direct", "merged"].map(|job| until_some("a scrape", || stored(web, job)));
-    assert_eq!(merged, direct);
-    assert!(direct.len() > 20);
+#[test]
+fn pushed_metrics_keep_their_types_and_omitted_series_are_named() {
+    let server = Server::start(|_| {
+        (
+            200,
+            "# TYPE carts counter\ncarts 7\ntwice 1\ntwice 2\nwait 3\n".to_owned(),
+        )
+    });
+    let adapter = start(&[format!("--prometheus=shop=http://{}", server.address)]);
+    adapter.send("carts:2|g\nwait:5|ms");
+
+    let page = adapter.metrics();
+    assert!(
+        page.contains("# TYPE carts gauge\ncarts 2\ncarts{input=\"shop\"} 7\n"),
+        "{page}"
+    );
+    assert!(page.contains("# TYPE wait summary\n"), "{page}");
+    let findings = findings(&adapter);
+    assert!(
+        findings.contains(": twice of the input shop, wait of the input shop"),
+        "{findings}"
+    );
 }

@@ -104,6 +104,8 @@ pub enum Value<'a> {
 const TEXT_BYTES: usize = 33 << 20;
 /// A page with less text than this does not need [`TEXT_BYTES`].
 const SHORT_TEXT_BYTES: usize = 32 << 10;
+/// Maximum number of metrics that are named as omitted.
+const OMITTED_NAMES_MAX: usize = 64;
 
 /// A family with plain numbers, as pulled inputs produce them.
 #[derive(Clone, Debug, PartialEq)]
@@ -129,6 +131,7 @@ pub struct Page {
     taken: Names,
     protobuf: protobuf::Writer,
     left_out: u64,
+    incomplete: Vec<String>,
     pending: source::merge::Pending,
     /// Metric names that the client requested; empty for all.
     requested: Vec<String>,
@@ -138,8 +141,10 @@ pub struct Page {
 #[derive(Debug, Default)]
 struct Open {
     state: State,
-    /// The kind with which the family was begun, if sources have a family of its name.
-    shared: Option<Kind>,
+    /// Set with the header, if sources have samples with the family's names.
+    shared: Option<source::layout::Layout>,
+    /// [`Page::left_out`] before this family.
+    left_out_before: u64,
     name: String,
     help: String,
     kind: Kind,
@@ -197,7 +202,7 @@ impl Page {
         }
         self.open.state = State::Begun;
         self.open.kind = header.kind;
-        self.open.shared = self.pending.has(header.name).then_some(header.kind);
+        self.open.left_out_before = self.left_out;
         self.open.name.clear();
         self.open.name.push_str(header.name);
         self.open.help.clear();
@@ -218,7 +223,7 @@ impl Page {
         if self.open.state != State::Written {
             self.open_as(false);
         }
-        if self.open.shared.is_some() && self.open.state == State::Written {
+        if self.open.shared.is_some() {
             self.pending.note_own_series(labels);
         }
         let Open {
@@ -249,10 +254,14 @@ impl Page {
 
     /// Closes the open family. A family without series is not written at all.
     pub fn end(&mut self) {
-        if let Some(kind) = self.open.shared.take()
-            && self.open.state == State::Written
+        if let Some(layout) = self.open.shared.take() {
+            self.share_open_family(&layout);
+        }
+        if self.open.state != State::Closed
+            && self.left_out > self.open.left_out_before
+            && self.incomplete.len() < OMITTED_NAMES_MAX
         {
-            self.share_open_family(kind);
+            self.incomplete.push(self.open.name.clone());
         }
         if self.open.state == State::Written && self.format == Format::Protobuf {
             self.protobuf.end(&mut self.out);
@@ -281,6 +290,17 @@ impl Page {
         self.left_out
     }
 
+    /// The first of the closed families that have series in [`Page::left_out`].
+    #[must_use]
+    pub fn incomplete(&self) -> &[String] {
+        &self.incomplete
+    }
+
+    /// The bytes so far. A caller may move them elsewhere, and [`Page::finish`] then returns the rest.
+    pub fn written(&mut self) -> &mut Vec<u8> {
+        &mut self.out
+    }
+
     /// Returns the encoded bytes, including the format's end marker.
     #[must_use]
     pub fn finish(mut self) -> Vec<u8> {
@@ -306,6 +326,7 @@ impl Page {
             name,
             help,
             kind,
+            shared,
             ..
         } = &mut self.open;
         if *state != State::Begun {
@@ -325,7 +346,10 @@ impl Page {
             Kind::Counter if open_metrics => {
                 let stem = name.strip_suffix("_total").filter(|stem| !stem.is_empty());
                 match stem {
-                    Some(stem) if self.taken.take(stem, &["", "_total", "_created"]) => {
+                    Some(stem)
+                        if self.pending.allows_counter(name)
+                            && self.taken.take(stem, &["", "_total", "_created"]) =>
+                    {
                         shown = stem;
                         true
                     }
@@ -349,6 +373,7 @@ impl Page {
             return;
         }
         *state = State::Written;
+        *shared = self.pending.shared(name, *kind, self.format);
         if self.format == Format::Protobuf {
             self.protobuf.header(shown, help, *kind);
         } else {

@@ -1,20 +1,39 @@
 //! The page of another program, in a form that [`Page`](crate::Page) can merge with others and write in any format.
 
 mod labels;
+pub(crate) mod layout;
 pub(crate) mod merge;
 mod parse;
+mod plain_labels;
+mod reader;
 #[cfg(test)]
 mod tests;
 mod text;
 
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
-pub use parse::{InvalidPage, Options};
+use hashbrown::{DefaultHashBuilder, HashTable};
+
+pub use parse::Options;
+pub use reader::{InvalidPage, Reader};
 
 use crate::Kind;
 
 /// The label that names the source of a series.
 pub const INPUT: &str = "input";
+
+/// The label that tells the addresses of one input apart.
+pub const REPLICA: &str = "replica";
+
+/// Samples of one metric and source that are not on the merged page.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Omission {
+    /// The name of the metric.
+    pub metric: String,
+    /// The source's label `input`.
+    pub input: String,
+}
 
 /// The families of one scrape.
 #[derive(Debug, Default)]
@@ -24,8 +43,8 @@ pub struct Source {
     families: Vec<Family>,
     /// The same page for scrapers that cannot read quoted names, if it has any.
     with_plain_names: Option<Arc<Source>>,
-    /// Samples that repeat another one, or do not fit the type of their family.
-    omitted: u64,
+    /// The value of the label `input`.
+    input: String,
     /// Samples beyond [`Options::series_max`].
     pub dropped: u64,
 }
@@ -38,10 +57,14 @@ struct Family {
     r#type: Type,
     /// Sorted by series, time, part and bound.
     samples: Vec<Sample>,
+    /// Samples that repeat another one, or the name of a label.
+    omitted: u64,
+    /// Approximate length of its lines on the merged page.
+    written_bytes: usize,
 }
 
 /// The types of OpenMetrics.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 enum Type {
     #[default]
     Unknown,
@@ -79,13 +102,13 @@ pub(crate) enum Part {
 }
 
 /// The optional parts of a sample, which are boxed because few samples have them.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Details {
     timestamp_ms: Option<i64>,
     exemplar: Option<Exemplar>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Exemplar {
     pub(crate) labels: String,
     pub(crate) value: f64,
@@ -99,10 +122,38 @@ pub(crate) struct Span {
     end: u32,
 }
 
+/// Builds [`Source::text`], in which each different text is stored once.
+#[derive(Default)]
+struct Texts {
+    text: String,
+    spans: HashTable<(u64, Span)>,
+    hasher: DefaultHashBuilder,
+}
+
+impl Texts {
+    fn store(&mut self, new: &str) -> Span {
+        if new.is_empty() {
+            return Span::default();
+        }
+        let text = &mut self.text;
+        let hash = self.hasher.hash_one(new);
+        let entry = self
+            .spans
+            .entry(hash, |(_, span)| span.of(text) == new, |(hash, _)| *hash);
+        let entry = entry.or_insert_with(|| {
+            let start = text.len() as u32;
+            text.push_str(new);
+            let end = text.len() as u32;
+            (hash, Span { start, end })
+        });
+        entry.get().1
+    }
+}
+
 impl Source {
     /// Whether the page has no samples.
     pub fn is_empty(&self) -> bool {
-        self.families.is_empty()
+        self.families.iter().all(|family| family.samples.is_empty())
     }
 
     /// Removes a family.
@@ -112,12 +163,23 @@ impl Source {
 }
 
 impl Span {
+    fn len(self) -> usize {
+        (self.end - self.start) as usize
+    }
+
+    #[inline]
     fn of(self, text: &str) -> &str {
         &text[self.start as usize..self.end as usize]
     }
 }
 
 impl Sample {
+    /// Whether both samples are parts of one value of a summary, histogram or counter.
+    #[inline]
+    fn is_same_point(&self, other: &Self) -> bool {
+        self.labels == other.labels && self.timestamp_ms() == other.timestamp_ms()
+    }
+
     pub(crate) fn timestamp_ms(&self) -> Option<i64> {
         self.details.as_ref()?.timestamp_ms
     }
@@ -203,6 +265,11 @@ impl Type {
         }
     }
 
+    /// The label that only the bounds of this type may have.
+    fn reserved_label(self) -> Option<&'static str> {
+        self.parts()[0].bound_label()
+    }
+
     fn parts(self) -> &'static [Part] {
         match self {
             Self::Counter => &[Part::Value, Part::Created],
@@ -215,6 +282,29 @@ impl Type {
 }
 
 impl Family {
+    /// Sorts the samples, and keeps the first of equal ones.
+    fn sort_without_duplicates(&mut self) {
+        let order = |one: &Sample, other: &Sample| {
+            one.labels
+                .cmp(&other.labels)
+                .then_with(|| one.timestamp_ms().cmp(&other.timestamp_ms()))
+                .then_with(|| one.part.cmp(&other.part))
+                .then_with(|| one.bound.total_cmp(&other.bound))
+                .then_with(|| one.written_bound.cmp(&other.written_bound))
+        };
+        if !self
+            .samples
+            .is_sorted_by(|one, other| order(one, other).is_lt())
+        {
+            let count = self.samples.len();
+            self.samples.sort_by(order);
+            self.samples
+                .dedup_by(|one, other| order(one, other).is_eq());
+            self.omitted += (count - self.samples.len()) as u64;
+        }
+        self.samples.shrink_to_fit();
+    }
+
     fn stem(&self) -> &str {
         self.name
             .strip_suffix(self.r#type.ending())

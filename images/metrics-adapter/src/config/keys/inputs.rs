@@ -168,6 +168,9 @@ pub(crate) struct AttachKeys {
 pub(crate) struct UrlKeys {
     /// HTTP or HTTPS URL of the Jolokia agent, JSON document or metrics endpoint.
     pub(crate) url: Option<String>,
+    /// `true` reads each address of the URL's host, and adds the label `replica`. `false` accepts several addresses as
+    /// one server, such as a load balancer. Without this key, several addresses cause a warning.
+    pub(crate) replicas: Option<bool>,
 }
 
 /// For a module of the type `jolokia` or `json`.

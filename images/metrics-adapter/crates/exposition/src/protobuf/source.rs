@@ -17,13 +17,6 @@ impl Writer {
         for sample in samples {
             add_sample(&mut self.part, kind, sample);
         }
-        // Readers take the last bucket from the count, which OpenMetrics lets a histogram omit.
-        if kind == Kind::Histogram
-            && samples.iter().all(|it| it.part != Part::Count)
-            && let Some(last) = samples.iter().rfind(|it| it.part == Part::Bucket)
-        {
-            observations(&mut self.part, 1, 4, last.value);
-        }
 
         let field = match kind {
             Kind::Gauge => 2,

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use metrics_text::{SyntaxError, is_plain_name, unescape};
 
-use super::INPUT;
+use super::{INPUT, Part, REPLICA, Type};
 use crate::labels::{escape, is_label_name};
 
 /// A name as it is written, with any quotes, and an escaped value.
@@ -14,6 +14,30 @@ pub(super) type Pair<'a> = (Cow<'a, str>, Cow<'a, str>);
 pub(super) struct Spelling {
     pub(super) allows_quotes: bool,
     pub(super) has_met_quotes: bool,
+}
+
+/// A label that an input adds to all its series.
+pub(super) struct Added {
+    pub(super) name: String,
+    /// With escape sequences.
+    pub(super) value: String,
+    /// Whether the label tells this source from others, so that the source cannot replace it.
+    is_identity: bool,
+}
+
+impl Added {
+    pub(super) fn sorted(labels: &[(String, String)], is_replica: bool) -> Vec<Self> {
+        let mut added = Vec::new();
+        for (name, value) in labels.iter().filter(|(_, value)| !value.is_empty()) {
+            added.push(Self {
+                name: name.clone(),
+                value: escape(value),
+                is_identity: name == INPUT || is_replica && name == REPLICA,
+            });
+        }
+        added.sort_by(|one, other| one.name.cmp(&other.name));
+        added
+    }
 }
 
 impl Spelling {
@@ -76,10 +100,15 @@ fn with_underscores(name: &str) -> String {
 }
 
 /// Adds the labels of the input. The source's own labels win, but its `input` becomes `exported_input`.
-pub(super) fn add<'a>(pairs: &mut Vec<Pair<'a>>, added: &'a [(String, String)]) {
-    for (name, value) in added {
+pub(super) fn add(pairs: &mut Vec<Pair<'_>>, added: &[Added]) {
+    for Added {
+        name,
+        value,
+        is_identity,
+    } in added
+    {
         if let Some(own) = pairs.iter().position(|pair| pair.0 == *name) {
-            if name != INPUT {
+            if !is_identity {
                 continue;
             }
             let mut exported = name.clone();
@@ -88,7 +117,7 @@ pub(super) fn add<'a>(pairs: &mut Vec<Pair<'a>>, added: &'a [(String, String)]) 
             }
             pairs[own].0 = exported.into();
         }
-        pairs.push((name.into(), value.into()));
+        pairs.push((name.clone().into(), value.clone().into()));
     }
 }
 
@@ -103,112 +132,32 @@ pub(super) fn render(pairs: &mut [Pair<'_>], text: &mut String) -> bool {
     pairs.windows(2).all(|two| two[0].0 != two[1].0)
 }
 
-/// Gives the result of [`Spelling::read`], [`add`] and [`render`] in one pass, for labels as most client libraries
-/// write them: sorted, without spaces, escapes or empty values. `added` must be sorted.
-///
-/// Returns `None` for any other labels, and if one has the `reserved` name.
-pub(super) fn render_sorted(
-    text: &str,
-    mut added: &[(String, String)],
-    reserved: Option<&str>,
-    out: &mut String,
-) -> Option<()> {
-    let mut previous = "";
-    let mut accept = |name| {
-        let is_next = str::bytes(name).gt(previous.bytes());
-        previous = name;
-        (is_next && name != "__name__" && Some(name) != reserved).then_some(())
-    };
-    out.clear();
-
-    let (mut copied, mut start) = (0, 0);
-    while start < text.len() {
-        let (name, length) = plain_pair(&text[start..])?;
-        while let [(next, value), later @ ..] = added
-            && next.bytes().lt(name.bytes())
-        {
-            accept(next.as_str())?;
-            out.push_str(&text[copied..start]);
-            push(out, next, value);
-            (copied, added) = (start, later);
-        }
-        accept(name)?;
-        start += length;
+/// Removes `le` or `quantile`, and returns its number and its text. `None` if the labels do not fit this part.
+pub(super) fn take_bound<'a>(
+    pairs: &mut Vec<Pair<'a>>,
+    r#type: Type,
+    part: Part,
+) -> Option<(f64, Cow<'a, str>)> {
+    let mut bound = Default::default();
+    if let Some(label) = part.bound_label() {
+        let (_, text) = pairs.remove(pairs.iter().position(|pair| pair.0 == label)?);
+        bound = (parse_bound(&text)?, text);
     }
-    out.push_str(&text[copied..]);
-    if !out.is_empty() && !out.ends_with(',') {
-        out.push(',');
-    }
-    for (name, value) in added {
-        accept(name.as_str())?;
-        push(out, name, value);
-    }
-    out.pop();
-    Some(())
+    let reserved = r#type.reserved_label();
+    pairs
+        .iter()
+        .all(|pair| Some(&*pair.0) != reserved)
+        .then_some(bound)
 }
 
-/// The name of the first label, and the label's length with any comma. `None` unless [`render`] would write it so.
-#[inline]
-fn plain_pair(text: &str) -> Option<(&str, usize)> {
-    let (name, rest) = text.split_at(text.bytes().position(|byte| byte == b'=')?);
-    let value = rest.as_bytes().strip_prefix(b"=\"")?;
-    let end = value.iter().position(|byte| matches!(byte, b'"' | b'\\'))?;
-    let left = match &value[end..] {
-        [b'"'] => 0,
-        [b'"', b',', left @ ..] => left.len(),
-        _ => return None,
-    };
-    (end > 0 && is_label_name(name)).then_some((name, text.len() - left))
+pub(super) fn parse_bound(text: &str) -> Option<f64> {
+    text.parse().ok().filter(|bound: &f64| !bound.is_nan())
 }
 
 #[inline]
-fn push(text: &mut String, name: &str, value: &str) {
+pub(super) fn push(text: &mut String, name: &str, value: &str) {
     text.push_str(name);
     text.push_str("=\"");
     text.push_str(value);
     text.push_str("\",");
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    fn added() -> [(String, String); 2] {
-        ["c", INPUT].map(|name| (name.to_owned(), "1".to_owned()))
-    }
-
-    #[test]
-    fn sorted_labels_take_one_pass_unless_a_name_is_reserved() {
-        let mut out = String::new();
-        render_sorted(r#"a="x",le="2""#, &added(), None, &mut out).unwrap();
-        assert_eq!(out, r#"a="x",c="1",input="1",le="2""#);
-        assert_eq!(render_sorted(r#"le="2""#, &[], Some("le"), &mut out), None);
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig {
-            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
-            failure_persistence: None,
-            ..ProptestConfig::default()
-        })]
-
-        #[test]
-        fn one_pass_gives_the_same_text_as_three(
-            texts in prop::collection::vec(r#"(([a-e]|[x-z]|input|__name__|1a|a:b| a)="[a-cé,=\\]{0,3}",?){0,4}"#, 50),
-        ) {
-            let added = added();
-            for text in &texts {
-                let (mut fast, mut general, mut pairs) = (String::new(), String::new(), Vec::new());
-                if render_sorted(text, &added, None, &mut fast).is_some() {
-                    let mut spelling = Spelling { allows_quotes: true, has_met_quotes: false };
-                    prop_assert_eq!(spelling.read(text, &mut pairs), Ok(None));
-                    add(&mut pairs, &added);
-                    prop_assert!(render(&mut pairs, &mut general));
-                    prop_assert_eq!(fast, general);
-                }
-            }
-        }
-    }
 }

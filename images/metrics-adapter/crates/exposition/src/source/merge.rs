@@ -1,55 +1,52 @@
-//! Puts the families of sources on a page. The page's own families come first, and the earlier source wins a conflict.
+//! Puts the samples of sources on a page, for which their types are only hints.
+//!
+//! Each family that is written takes all samples with its names, from all sources. The page's own families come first.
+//! Then a declared type is used if all samples with its names fit. The remaining names become families of plain numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::layout::{Arranged, Column, Layout, Placed};
 use super::text::Lines;
-use super::{Family, INPUT, Part, Sample, Source, Type};
-use crate::labels::{self, Labels, push_pair};
-use crate::{Format, Header, Kind, Page, State, text};
+use super::{INPUT, Omission, Part, Source, Type};
+use crate::labels::{self, Labels};
+use crate::{Format, Header, Kind, OMITTED_NAMES_MAX, Page, State, text};
 
-/// The families of sources that are not written yet.
+/// The samples of sources that are not written yet.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
-    families: BTreeMap<String, Vec<Member>>,
+    columns: BTreeMap<String, Vec<Column>>,
+    /// The declared families that may need several names.
+    declared: BTreeSet<(String, Type)>,
+    sources: usize,
+    normalizes_bounds: bool,
     /// The labels of those series in the open family that a source may have too.
     own_series: BTreeSet<String>,
     omitted: u64,
-    conflicts: Vec<String>,
+    omissions: Vec<Omission>,
 }
 
-/// A family of one source, or only one part of it that the format makes a gauge of its own.
-#[derive(Debug)]
-struct Member {
-    source: Arc<Source>,
-    position: usize,
-    only: Option<Part>,
-}
-
-impl Member {
-    fn family(&self) -> &Family {
-        &self.source.families[self.position]
-    }
-
-    fn r#type(&self) -> Type {
-        if self.only.is_some() {
-            Type::Gauge
-        } else {
-            self.family().r#type
-        }
-    }
-
-    fn samples(&self) -> impl Iterator<Item = &Sample> {
-        self.family()
-            .samples
-            .iter()
-            .filter(|sample| self.only.is_none_or(|part| part == sample.part))
-    }
-}
+// === impl Pending ===
 
 impl Pending {
-    pub(crate) fn has(&self, name: &str) -> bool {
-        self.families.contains_key(name)
+    /// The layout of a family, if sources have samples with its names.
+    pub(crate) fn shared(&self, name: &str, kind: Kind, format: Format) -> Option<Layout> {
+        if self.columns.is_empty() {
+            return None;
+        }
+        let r#type = Type::KNOWN.into_iter().find(|it| it.kind() == Some(kind));
+        let layout = self.layout(name, r#type.unwrap_or_default(), format);
+        layout
+            .names()
+            .iter()
+            .any(|(name, _)| self.columns.contains_key(name))
+            .then_some(layout)
+    }
+
+    /// Whether a counter in OpenMetrics can take all samples with its names.
+    pub(crate) fn allows_counter(&self, name: &str) -> bool {
+        self.shared(name, Kind::Counter, Format::OpenMetrics)
+            .is_none_or(|layout| fits(&layout, &self.columns_of(&layout)))
     }
 
     pub(crate) fn note_own_series(&mut self, labels: &str) {
@@ -63,39 +60,49 @@ impl Pending {
         }
     }
 
-    fn add(&mut self, source: &Arc<Source>, position: usize, only: Option<Part>) {
-        let member = Member {
-            source: Arc::clone(source),
-            position,
-            only,
-        };
-        if member.samples().next().is_none() {
-            return;
-        }
-        let name = member
-            .family()
-            .name_of(only.unwrap_or(Part::Value))
-            .concat();
-        let members = self.families.entry(name).or_default();
-        // Only the series of different sources are known to differ.
-        if members
-            .iter()
-            .any(|other| Arc::ptr_eq(&other.source, source))
-        {
-            self.omit(&member);
-        } else {
-            members.push(member);
+    fn layout(&self, name: &str, r#type: Type, format: Format) -> Layout {
+        Layout {
+            name: name.to_owned(),
+            r#type,
+            format,
+            normalizes_bounds: self.normalizes_bounds || format == Format::Protobuf,
         }
     }
 
-    fn omit(&mut self, member: &Member) {
-        self.omitted += member.samples().count() as u64;
-        self.conflicts.push(member.family().name.clone());
+    /// The columns with the names of a layout, in the order of their sources.
+    fn columns_of(&self, layout: &Layout) -> Vec<Placed> {
+        let mut placed = Vec::new();
+        for (name, part) in layout.names() {
+            let columns = self.columns.get(&name).into_iter().flatten();
+            placed.extend(columns.map(|column| (column.clone(), part)));
+        }
+        placed.sort_by_key(|(column, _)| (column.rank, column.position));
+        placed
+    }
+
+    fn omit(&mut self, source: &Source, metric: &str, samples: u64) {
+        self.omitted += samples;
+        if samples > 0 && self.omissions.len() < OMITTED_NAMES_MAX {
+            self.omissions.push(Omission {
+                metric: metric.to_owned(),
+                input: source.input.clone(),
+            });
+        }
     }
 }
 
+// === impl Page ===
+
 impl Page {
-    /// Adds a source, before any family is written. No two sources may have the same label `input`.
+    /// With `true`, the scraper stores `le="1"` in a histogram as `le="1.0"`, and likewise quantiles, as Prometheus 3
+    /// does. Samples of sources then keep these labels when they gain or lose a type.
+    #[must_use]
+    pub fn scraper_normalizes_bounds(mut self, normalizes: bool) -> Self {
+        self.pending.normalizes_bounds = normalizes;
+        self
+    }
+
+    /// Adds a source, before any family is written. Sources must differ in the label `input` or `replica`.
     ///
     /// Unless the scraper `reads_quotes`, characters that names cannot have without quotes become `_`.
     pub fn add_source(&mut self, source: &Arc<Source>, reads_quotes: bool) {
@@ -104,66 +111,90 @@ impl Page {
             .as_ref()
             .filter(|_| !reads_quotes)
             .unwrap_or(source);
-        self.pending.omitted += source.omitted;
+        let pending = &mut self.pending;
+        pending.sources += 1;
         for (position, family) in source.families.iter().enumerate() {
-            if family.r#type.kind().is_some() || self.format == Format::OpenMetrics {
-                self.pending.add(source, position, None);
-            } else {
-                for part in family.r#type.parts() {
-                    self.pending.add(source, position, Some(*part));
+            pending.omit(source, &family.name, family.omitted);
+            for &part in family.r#type.parts() {
+                let column = Column {
+                    source: Arc::clone(source),
+                    rank: pending.sources,
+                    position,
+                    part,
+                };
+                if column.samples().next().is_some() {
+                    pending
+                        .columns
+                        .entry(family.name_of(part).concat())
+                        .or_default()
+                        .push(column);
                 }
+            }
+            let needs_names = match family.r#type {
+                Type::Counter | Type::Summary | Type::Histogram => true,
+                Type::GaugeHistogram | Type::Info => self.format == Format::OpenMetrics,
+                Type::Unknown | Type::Gauge | Type::StateSet => false,
+            };
+            if needs_names {
+                pending
+                    .declared
+                    .insert((family.name.clone(), family.r#type));
             }
         }
     }
 
-    /// Writes one family of the sources, after all own families. Returns false if none is left.
+    /// Writes at most one family of the sources, after all own families. Returns false if none is left.
     pub fn write_source_family(&mut self) -> bool {
         self.end();
-        let Some((name, members)) = self.pending.families.pop_first() else {
+        if let Some((name, r#type)) = self.pending.declared.pop_first() {
+            let layout = self.pending.layout(&name, r#type, self.format);
+            let columns = self.pending.columns_of(&layout);
+            if columns.iter().any(|(_, part)| *part != Some(Part::Created))
+                && columns.iter().all(|(it, _)| layout.agrees_with(it))
+                && fits(&layout, &columns)
+            {
+                self.write_layout(layout, &columns);
+            }
+            return true;
+        }
+
+        let Some((name, columns)) = self.pending.columns.first_key_value() else {
             return false;
         };
-        let r#type = members[0].r#type();
-        let help = members
-            .iter()
-            .map(|it| it.family().help.as_str())
-            .find(|help| !help.is_empty());
-        self.begin(&Header {
-            name: &name,
-            help: help.unwrap_or_default(),
-            kind: r#type.kind().unwrap_or(Kind::Histogram),
-        });
-
-        let is_uniform = members
-            .iter()
-            .all(|it| it.r#type() == r#type || it.r#type().kind() != r#type.kind());
-        let has_special_header = self.format == Format::OpenMetrics
-            && is_uniform
-            && self.is_requested()
-            && self.write_special_header(r#type);
-        if has_special_header {
-            self.open.state = State::Written;
-        } else if r#type.kind().is_some() || !self.is_requested() {
-            self.open_as(true);
-        }
-        self.write_members(&members, r#type.kind());
-        self.end();
+        let name = name.clone();
+        let layout = self
+            .pending
+            .layout(&name, plain_type(columns, self.format), self.format);
+        let columns = self.pending.columns_of(&layout);
+        self.write_layout(layout, &columns);
+        // The name is still there if the client has not requested it.
+        self.pending.columns.remove(&name);
         true
     }
 
-    /// The number of samples of sources that were omitted, and the names of families that were omitted as a whole.
-    pub fn omitted_from_sources(&self) -> (u64, &[String]) {
-        (self.pending.omitted, &self.pending.conflicts)
+    /// The number of samples of sources that were omitted, and the first of their metrics.
+    pub fn omitted_from_sources(&self) -> (u64, &[Omission]) {
+        (self.pending.omitted, &self.pending.omissions)
     }
 
-    /// Appends the series of sources to the open family of the page itself.
-    pub(crate) fn share_open_family(&mut self, kind: Kind) {
-        let members = self
-            .pending
-            .families
-            .remove(&self.open.name)
-            .unwrap_or_default();
-        self.write_members(&members, Some(kind));
-        self.pending.own_series.clear();
+    /// Writes a family, unless one of its names is taken.
+    fn write_layout(&mut self, layout: Layout, columns: &[Placed]) {
+        let help = columns
+            .iter()
+            .map(|(column, _)| column.family().help.as_str())
+            .find(|help| !help.is_empty());
+        self.begin(&Header {
+            name: &layout.name,
+            help: help.unwrap_or_default(),
+            kind: layout.r#type.kind().unwrap_or(Kind::Histogram),
+        });
+        if self.is_requested() && self.write_special_header(layout.r#type) {
+            self.open.state = State::Written;
+            self.open.shared = Some(layout);
+        } else if layout.r#type.kind().is_some() {
+            self.open_as(true);
+        }
+        self.end();
     }
 
     /// Writes the header of a type that only OpenMetrics has, if its names are free.
@@ -191,55 +222,80 @@ impl Page {
         is_free
     }
 
-    fn write_members(&mut self, members: &[Member], kind: Option<Kind>) {
-        for member in members {
-            match self.open.state {
-                State::NotRequested => {}
-                State::Written if member.r#type().kind() == kind => self.write_member(member),
-                _ => self.pending.omit(member),
-            }
+    /// Appends the samples of sources to the open family.
+    pub(crate) fn share_open_family(&mut self, layout: &Layout) {
+        let columns = self.pending.columns_of(layout);
+        for (name, _) in layout.names() {
+            self.pending.columns.remove(&name);
         }
+        for columns in by_source(&columns) {
+            let omitted = layout.arrange(columns, |arranged| self.write_arranged(arranged));
+            self.pending
+                .omit(&columns[0].0.source, &layout.name, omitted);
+        }
+        self.pending.own_series.clear();
     }
 
-    fn write_member(&mut self, member: &Member) {
-        let is_open_metrics = self.format == Format::OpenMetrics;
-        // A counter whose name OpenMetrics does not allow has become untyped.
-        let has_all_parts = is_open_metrics && self.open.kind != Kind::Untyped;
-        let moves_created = !has_all_parts && member.only.is_none();
-        if moves_created {
-            self.pending
-                .add(&member.source, member.position, Some(Part::Created));
-        }
-
-        let text = &member.source.text;
-        let mut samples: Vec<&Sample> = member
-            .samples()
-            .filter(|it| !moves_created || it.part != Part::Created)
-            .collect();
+    /// Returns the number of omitted samples.
+    fn write_arranged(&mut self, arranged: Arranged<'_>) -> u64 {
+        let Arranged {
+            text, mut samples, ..
+        } = arranged;
+        let count = samples.len();
         if !self.pending.own_series.is_empty() {
-            let count = samples.len();
             samples.retain(|sample| !self.pending.own_series.contains(sample.labels.of(text)));
-            self.pending.omitted += (count - samples.len()) as u64;
         }
 
-        if self.format != Format::Protobuf {
-            let lines = Lines::new(text, member.family(), is_open_metrics, has_all_parts);
-            for sample in samples {
+        if self.format == Format::Protobuf {
+            for point in samples.chunk_by(|one, other| one.is_same_point(other)) {
+                self.protobuf
+                    .point(self.open.kind, point[0].labels.of(text), point);
+            }
+        } else {
+            let is_open_metrics = self.format == Format::OpenMetrics;
+            let has_exemplars =
+                is_open_metrics && matches!(self.open.kind, Kind::Counter | Kind::Histogram);
+            let lines = Lines::new(text, arranged.family, is_open_metrics, has_exemplars);
+            for sample in &samples {
                 lines.write(sample, &mut self.out);
             }
-            return;
         }
-        let is_same_point = |one: &&Sample, other: &&Sample| {
-            member.only.is_none()
-                && one.labels == other.labels
-                && one.timestamp_ms() == other.timestamp_ms()
-        };
-        for point in samples.chunk_by(is_same_point) {
-            let mut labels = point[0].labels.of(text).to_owned();
-            if let Some(label) = member.only.and_then(Part::bound_label) {
-                push_pair(&mut labels, label, point[0].written_bound.of(text));
-            }
-            self.protobuf.point(self.open.kind, &labels, point);
-        }
+        arranged.misfits + arranged.duplicates + (count - samples.len()) as u64
+    }
+}
+
+fn by_source(columns: &[Placed]) -> impl Iterator<Item = &[Placed]> {
+    columns.chunk_by(|one, other| one.0.rank == other.0.rank)
+}
+
+fn fits(layout: &Layout, columns: &[Placed]) -> bool {
+    by_source(columns)
+        .all(|columns| layout.arrange(columns, |it| it.misfits == 0 && !it.changes_bounds))
+}
+
+/// The type for a name that is a family of its own.
+fn plain_type(columns: &[Column], format: Format) -> Type {
+    if format == Format::OpenMetrics
+        && columns
+            .iter()
+            .all(|it| it.family().r#type == Type::StateSet)
+    {
+        return Type::StateSet;
+    }
+    let is_gauge = |column: &Column| {
+        column.part == Part::Created
+            || column
+                .family()
+                .r#type
+                .kind()
+                .is_none_or(|kind| kind == Kind::Gauge)
+    };
+    let mut typed = columns
+        .iter()
+        .filter(|it| it.family().r#type != Type::Unknown);
+    if columns.iter().any(is_gauge) && typed.all(is_gauge) {
+        Type::Gauge
+    } else {
+        Type::Unknown
     }
 }

@@ -1,19 +1,23 @@
 //! Sorts the lines of a page into families and series.
 
-use std::hash::BuildHasher;
-use std::sync::Arc;
-
-use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
+use hashbrown::HashMap;
 use metrics_text::{Line, SyntaxError, unescape};
 
-use super::labels::{self, Pair, Spelling};
-use super::{Details, Exemplar, Family, Part, Sample, Source, Span, Type};
-use crate::labels::escape;
+use super::labels::{self, Added, Pair, Spelling};
+use super::plain_labels::{self, PlainPair, Series};
+use super::{Details, Exemplar, Family, INPUT, Part, Sample, Source, Span, Texts, Type};
 
 /// OpenMetrics allows this many characters in the names and values of an exemplar.
 const EXEMPLAR_CHARS_MAX: usize = 128;
 /// Limits the memory for headers without series.
 const FAMILIES_BEYOND_SERIES: usize = 10_000;
+/// The lines of a histogram or summary alternate between so many names.
+const RECENT_NAMES: usize = 4;
+const KNOWN_BOUNDS_MAX: usize = 1024;
+/// Memory of a family without its texts and samples, including the tables of the parser and of the merged page.
+const FAMILY_BYTES: usize = 500;
+/// Length of a usual line without its name and labels.
+const LINE_BYTES: usize = 16;
 
 /// How a page is read.
 #[derive(Clone, Copy, Debug)]
@@ -22,113 +26,107 @@ pub struct Options<'a> {
     pub is_open_metrics: bool,
     /// Labels for all series.
     pub labels: &'a [(String, String)],
+    /// Whether the label `replica` identifies the source, as `input` does.
+    pub is_replica: bool,
     /// Further samples are dropped.
     pub series_max: usize,
 }
 
-/// Why a page cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum InvalidPage {
-    /// The line with this number is invalid.
-    #[error("line {0} is not in Prometheus' text format: {1}")]
-    Line(usize, SyntaxError),
-    /// An OpenMetrics page lacks its end marker.
-    #[error("the page is cut short: it does not end with `# EOF`")]
-    CutShort,
+/// The stored labels of a sample, and its `le` or `quantile` as a number and as it is written.
+type StoredLabels = (Span, (f64, Span));
+
+/// Why a sample cannot be in its family.
+enum Misfit {
+    /// The bound is missing, or is not allowed.
+    Type,
+    RepeatedLabel,
 }
 
-struct Parser<'a> {
+pub(super) struct Parser<'a> {
     source: Source,
     options: Options<'a>,
+    added: Vec<Added>,
     spelling: Spelling,
     samples: usize,
     /// The family of each name in a header or a sample.
     positions: HashMap<String, usize>,
-    /// The name of the last sample, and its place.
-    previous: (&'a str, usize, Part),
+    /// The untyped families for samples that do not fit the declared type.
+    misfits: HashMap<&'a str, usize>,
+    /// The last names since a header, with their places.
+    recent: Vec<(&'a str, usize, Part)>,
+    /// The last series of a histogram or summary, and its stored labels.
+    series: Option<(Series<'a>, Span)>,
+    bounds: HashMap<&'a str, (f64, Span)>,
     /// The name and the text of the last `# HELP`.
     last_help: (&'a str, &'a str),
-    /// Each different text of labels or of a bound is stored once.
-    spans: HashTable<(u64, Span)>,
-    hasher: DefaultHashBuilder,
+    texts: Texts,
     pairs: Vec<Pair<'a>>,
+    plain_pairs: Vec<PlainPair<'a>>,
     rendered: String,
-}
-
-impl Source {
-    /// Reads a page.
-    ///
-    /// # Errors
-    /// A line is invalid, or an OpenMetrics page is truncated.
-    pub fn parse(text: &str, options: Options<'_>) -> Result<Self, InvalidPage> {
-        let text = text.trim_start_matches('\u{feff}');
-        if options.is_open_metrics && text.trim_end().lines().next_back() != Some("# EOF") {
-            return Err(InvalidPage::CutShort);
-        }
-        let mut labels: Vec<_> = options
-            .labels
-            .iter()
-            .filter(|(_, value)| !value.is_empty())
-            .map(|(name, value)| (name.clone(), escape(value)))
-            .collect();
-        labels.sort_by(|one, other| one.0.cmp(&other.0));
-        let options = Options {
-            labels: &labels,
-            ..options
-        };
-
-        let (mut source, has_quotes) = Parser::run(text, options, true)?;
-        if has_quotes {
-            // Different names can become equal, so the page is sorted into families again.
-            source.with_plain_names = Some(Arc::new(Parser::run(text, options, false)?.0));
-        }
-        Ok(source)
-    }
+    /// Memory of headers, timestamps and exemplars.
+    other_bytes: usize,
+    written_bytes: usize,
+    family_bytes_max: usize,
 }
 
 impl<'a> Parser<'a> {
-    fn run(
-        text: &'a str,
-        options: Options<'a>,
-        allows_quotes: bool,
-    ) -> Result<(Source, bool), InvalidPage> {
-        let mut parser = Self {
-            source: Source::default(),
+    pub(super) fn new(options: Options<'a>, allows_quotes: bool) -> Self {
+        let input = options.labels.iter().find(|(name, _)| name == INPUT);
+        Self {
+            source: Source {
+                input: input.map(|(_, value)| value.clone()).unwrap_or_default(),
+                ..Source::default()
+            },
             options,
+            added: Added::sorted(options.labels, options.is_replica),
             spelling: Spelling {
                 allows_quotes,
                 has_met_quotes: false,
             },
             samples: 0,
             positions: HashMap::new(),
-            previous: ("", 0, Part::Value),
+            misfits: HashMap::new(),
+            recent: Vec::new(),
+            series: None,
+            bounds: HashMap::new(),
             last_help: ("", ""),
-            spans: HashTable::new(),
-            hasher: DefaultHashBuilder::default(),
+            texts: Texts::default(),
             pairs: Vec::new(),
+            plain_pairs: Vec::new(),
             rendered: String::new(),
-        };
-        let mut start = 0;
-        for (index, end) in memchr::memchr_iter(b'\n', text.as_bytes())
-            .chain([text.len()])
-            .enumerate()
-        {
-            parser
-                .line(&text[start..end])
-                .map_err(|error| InvalidPage::Line(index + 1, error))?;
-            start = end + 1;
+            other_bytes: 0,
+            written_bytes: 0,
+            family_bytes_max: 0,
         }
-
-        let mut source = parser.source;
-        source.text.shrink_to_fit();
-        source.families.retain(|family| !family.samples.is_empty());
-        for family in &mut source.families {
-            source.omitted += sort_without_duplicates(&mut family.samples);
-        }
-        Ok((source, parser.spelling.has_met_quotes))
     }
 
-    fn line(&mut self, line: &'a str) -> Result<(), SyntaxError> {
+    pub(super) fn has_met_quotes(&self) -> bool {
+        self.spelling.has_met_quotes
+    }
+
+    pub(super) fn stored_bytes(&self) -> usize {
+        self.texts.text.len() + self.samples * size_of::<Sample>() + self.other_bytes
+    }
+
+    /// The memory for the output, and for a copy of the family that is being written.
+    pub(super) fn writing_bytes(&self) -> usize {
+        self.written_bytes + self.family_bytes_max
+    }
+
+    pub(super) fn finish(self) -> Source {
+        let mut source = self.source;
+        source.text = self.texts.text;
+        source.text.shrink_to_fit();
+        source
+            .families
+            .retain(|family| !family.samples.is_empty() || family.omitted > 0);
+        for family in &mut source.families {
+            family.sort_without_duplicates();
+        }
+        source
+    }
+
+    pub(super) fn line(&mut self, line: &'a str) -> Result<(), SyntaxError> {
         let is_full = self.samples >= self.options.series_max
             || self
                 .source
@@ -136,12 +134,13 @@ impl<'a> Parser<'a> {
                 .len()
                 .saturating_sub(FAMILIES_BEYOND_SERIES)
                 >= self.options.series_max
-            || self.source.text.len() > i32::MAX as usize;
+            || self.texts.text.len() > i32::MAX as usize;
         match Line::parse(line)? {
             Line::Sample(_) if is_full => self.source.dropped += 1,
             Line::Sample(sample) => return self.sample(&sample),
             Line::Help(name, help) if !is_full => {
                 self.last_help = (name, help);
+                self.other_bytes += 2 * help.len();
                 let family = self.declared(name);
                 if family.help.is_empty() {
                     family.help = unescape(help).into_owned();
@@ -166,7 +165,7 @@ impl<'a> Parser<'a> {
 
     /// The family to which a header belongs.
     fn declared(&mut self, name: &str) -> &mut Family {
-        self.previous.0 = "";
+        self.recent.clear();
         let name = self.spelling.metric(name);
         let position = self
             .positions
@@ -191,8 +190,14 @@ impl<'a> Parser<'a> {
     }
 
     fn add_family(&mut self, name: &str) -> usize {
-        let position = self.source.families.len();
+        let position = self.push_family(name);
         self.positions.insert(name.to_owned(), position);
+        position
+    }
+
+    fn push_family(&mut self, name: &str) -> usize {
+        let position = self.source.families.len();
+        self.other_bytes += FAMILY_BYTES + 4 * name.len();
         self.source.families.push(Family {
             name: name.to_owned(),
             ..Family::default()
@@ -246,6 +251,7 @@ impl<'a> Parser<'a> {
                 .strip_suffix(r#type.ending())
                 .and_then(|stem| self.find(stem))
                 && family.r#type == r#type
+                && (family.samples.is_empty() || family.stem() == family.name)
                 && family
                     .samples
                     .iter()
@@ -267,26 +273,76 @@ impl<'a> Parser<'a> {
                 .ok_or(SyntaxError::Name)?,
             name => name,
         };
-        if name != self.previous.0 {
-            let spelled = self.spelling.metric(name);
-            let (position, part) = self.place(&spelled);
-            self.previous = (name, position, part);
+        let (position, part) = self.recent_place(name);
+        if self.add_sample(sample, position, part)? {
+            return Ok(());
         }
-        let (_, position, part) = self.previous;
+
+        let untyped = self.misfits.get(name).copied().unwrap_or_else(|| {
+            let spelled = self.spelling.metric(name);
+            self.push_family(&spelled)
+        });
+        self.misfits.insert(name, untyped);
+        self.add_sample(sample, untyped, Part::Value).map(drop)
+    }
+
+    fn recent_place(&mut self, name: &'a str) -> (usize, Part) {
+        if let Some(&(_, position, part)) = self.recent.iter().find(|known| known.0 == name) {
+            return (position, part);
+        }
+        let spelled = self.spelling.metric(name);
+        let (position, part) = self.place(&spelled);
+        if self.recent.len() == RECENT_NAMES {
+            self.recent.clear();
+        }
+        self.recent.push((name, position, part));
+        (position, part)
+    }
+
+    /// Returns false if the sample does not fit the type of the family.
+    fn add_sample(
+        &mut self,
+        sample: &metrics_text::Sample<'a>,
+        position: usize,
+        part: Part,
+    ) -> Result<bool, SyntaxError> {
         let r#type = self.source.families[position].r#type;
-        let bound = self.render_labels(sample, r#type, part)?;
+        if !r#type.parts().contains(&part) {
+            return Ok(false);
+        }
         let details = self.details(
             sample,
             part == Part::Bucket || part == Part::Value && r#type == Type::Counter,
         )?;
-        let Some((bound, written_bound)) = bound.filter(|_| r#type.parts().contains(&part)) else {
-            self.source.omitted += 1;
-            return Ok(());
+        let stored = match self.store_plain_labels(sample.labels, r#type, part) {
+            Some(stored) => Ok(stored),
+            None => self.store_labels(sample, r#type, part)?,
+        };
+        let family = &mut self.source.families[position];
+        let (labels, (bound, written_bound)) = match stored {
+            Ok(stored) => stored,
+            Err(Misfit::Type) => return Ok(false),
+            Err(Misfit::RepeatedLabel) => {
+                family.omitted += 1;
+                return Ok(true);
+            }
         };
 
-        let labels = self.store_rendered();
+        let line_bytes = family.name.len()
+            + part.suffix().len()
+            + labels.len()
+            + written_bound.len()
+            + LINE_BYTES;
+        family.written_bytes += line_bytes;
+        self.written_bytes += line_bytes;
+        self.family_bytes_max = self.family_bytes_max.max(family.written_bytes);
+        if let Some(details) = &details {
+            let exemplar_bytes = details.exemplar.as_ref().map_or(0, |it| it.labels.len());
+            self.other_bytes += 2 * (size_of::<Details>() + exemplar_bytes);
+        }
+
         self.samples += 1;
-        self.source.families[position].samples.push(Sample {
+        family.samples.push(Sample {
             labels,
             written_bound,
             bound,
@@ -294,74 +350,77 @@ impl<'a> Parser<'a> {
             value: sample.value,
             details,
         });
-        Ok(())
+        // Most libraries write the sum before the count. After this swap, their families need no sorting.
+        if let [.., previous, last] = &mut family.samples[..]
+            && previous.labels == labels
+            && previous.part > part
+        {
+            std::mem::swap(previous, last);
+        }
+        Ok(true)
     }
 
-    /// Writes the labels to `rendered`, and returns the bound. `None` if they do not fit the type, or repeat a name.
-    fn render_labels(
+    /// A faster [`Self::store_labels`] for usual labels that fit their type.
+    fn store_plain_labels(
+        &mut self,
+        text: &'a str,
+        r#type: Type,
+        part: Part,
+    ) -> Option<StoredLabels> {
+        let reserved = r#type.reserved_label();
+        let known = self
+            .series
+            .and_then(|(series, labels)| Some((labels, series.bound_in(text, reserved?)?)));
+        let (labels, bound) = match known {
+            Some(known) => known,
+            None => {
+                let (series, bound) = plain_labels::render(
+                    text,
+                    &self.added,
+                    reserved,
+                    &mut self.plain_pairs,
+                    &mut self.rendered,
+                )?;
+                let labels = self.texts.store(&self.rendered);
+                self.series = series.map(|series| (series, labels));
+                (labels, bound)
+            }
+        };
+        if part.bound_label().is_none() {
+            return bound.is_empty().then_some((labels, Default::default()));
+        }
+
+        if let Some(stored) = self.bounds.get(bound) {
+            return Some((labels, *stored));
+        }
+        let stored = (labels::parse_bound(bound)?, self.texts.store(bound));
+        if self.bounds.len() < KNOWN_BOUNDS_MAX {
+            self.bounds.insert(bound, stored);
+        }
+        Some((labels, stored))
+    }
+
+    fn store_labels(
         &mut self,
         sample: &metrics_text::Sample<'a>,
         r#type: Type,
         part: Part,
-    ) -> Result<Option<(f64, Span)>, SyntaxError> {
-        let reserved = r#type.parts()[0].bound_label();
-        if part.bound_label().is_none()
-            && labels::render_sorted(
-                sample.labels,
-                self.options.labels,
-                reserved,
-                &mut self.rendered,
-            )
-            .is_some()
-        {
-            return Ok(Some((0.0, Span::default())));
-        }
-
+    ) -> Result<Result<StoredLabels, Misfit>, SyntaxError> {
         let quoted_name = self.spelling.read(sample.labels, &mut self.pairs)?;
         if quoted_name.is_some() && !sample.name.is_empty() {
             return Err(SyntaxError::Name);
         }
-        let bound = self.take_bound(part);
-        labels::add(&mut self.pairs, self.options.labels);
-        let fits = labels::render(&mut self.pairs, &mut self.rendered)
-            && self.pairs.iter().all(|pair| Some(&*pair.0) != reserved);
-        Ok(bound.filter(|_| fits))
-    }
-
-    /// Removes `le` or `quantile` from the labels. `None` if the part needs that label, and it is not a number.
-    fn take_bound(&mut self, part: Part) -> Option<(f64, Span)> {
-        let Some(label) = part.bound_label() else {
-            return Some((0.0, Span::default()));
+        labels::add(&mut self.pairs, &self.added);
+        let Some((bound, written)) = labels::take_bound(&mut self.pairs, r#type, part) else {
+            return Ok(Err(Misfit::Type));
         };
-        let (_, text) = self
-            .pairs
-            .remove(self.pairs.iter().position(|pair| pair.0 == label)?);
-        let bound = text.parse().ok().filter(|bound: &f64| !bound.is_nan())?;
-        self.rendered.clear();
-        self.rendered.push_str(&text);
-        Some((bound, self.store_rendered()))
-    }
-
-    fn store_rendered(&mut self) -> Span {
-        let text = &mut self.source.text;
-        let hash = self.hasher.hash_one(&self.rendered);
-        let entry = self.spans.entry(
-            hash,
-            |(_, span)| span.of(text) == self.rendered,
-            |(hash, _)| *hash,
-        );
-        let entry = entry.or_insert_with(|| {
-            let start = text.len() as u32;
-            text.push_str(&self.rendered);
-            (
-                hash,
-                Span {
-                    start,
-                    end: text.len() as u32,
-                },
-            )
-        });
-        entry.get().1
+        if !labels::render(&mut self.pairs, &mut self.rendered) {
+            return Ok(Err(Misfit::RepeatedLabel));
+        }
+        Ok(Ok((
+            self.texts.store(&self.rendered),
+            (bound, self.texts.store(&written)),
+        )))
     }
 
     fn details(
@@ -403,19 +462,4 @@ impl<'a> Parser<'a> {
             timestamp_seconds: exemplar.timestamp().ok()?,
         })
     }
-}
-
-/// Keeps the first of equal samples, and returns the number of the others.
-fn sort_without_duplicates(samples: &mut Vec<Sample>) -> u64 {
-    let order = |one: &Sample, other: &Sample| {
-        let key = |sample: &Sample| (sample.labels, sample.timestamp_ms(), sample.part);
-        key(one)
-            .cmp(&key(other))
-            .then(one.bound.total_cmp(&other.bound))
-    };
-    let count = samples.len();
-    samples.sort_by(order);
-    samples.dedup_by(|one, other| order(one, other).is_eq());
-    samples.shrink_to_fit();
-    (count - samples.len()) as u64
 }

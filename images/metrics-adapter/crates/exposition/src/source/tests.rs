@@ -1,3 +1,5 @@
+mod random_pages;
+
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
@@ -12,6 +14,7 @@ fn parse(text: &str, input: &str) -> Result<Source, InvalidPage> {
         Options {
             is_open_metrics: text.ends_with("# EOF\n"),
             labels: &[(INPUT.to_owned(), input.to_owned())],
+            is_replica: false,
             series_max: 1_000,
         },
     )
@@ -68,7 +71,7 @@ x_created{input="b"} 8 2500
 }
 
 #[test]
-fn duplicates_and_conflicting_types_are_omitted_and_counted() {
+fn only_duplicates_are_omitted_and_counted() {
     let own = crate::Family {
         name: "x".to_owned(),
         help: String::new(),
@@ -79,10 +82,10 @@ fn duplicates_and_conflicting_types_are_omitted_and_counted() {
         "# TYPE x gauge\nx 2\nx{k=\"1\",l=\"2\"} 3\nx{l=\"2\",k=\"1\",m=\"\"} 4\n",
         "# TYPE x counter\nx 5\n{\"y.z\"} 6\ny_z 7\n",
     ];
-    let expected = "# TYPE x gauge\nx{input=\"a\"} 1\nx{input=\"a\",k=\"1\",l=\"2\"} 3\n# TYPE y_z untyped\ny_z{input=\"b\"} 6\n";
+    let expected = "# TYPE x gauge\nx{input=\"a\"} 1\nx{input=\"a\",k=\"1\",l=\"2\"} 3\nx{input=\"b\"} 5\n# TYPE y_z untyped\ny_z{input=\"b\"} 6\n";
     assert_eq!(
         merge(Format::Text, false, &[own], &pages),
-        (expected.to_owned(), 4)
+        (expected.to_owned(), 3)
     );
 }
 
@@ -92,19 +95,64 @@ fn a_gauge_and_a_counter_may_have_one_name_in_open_metrics() {
         "# HELP x Now\n# TYPE x gauge\nx 1\n# HELP x Ever\n# TYPE x counter\nx_total 2\n# EOF\n";
     let (text, _) = merge(Format::Text, false, &[], &[page]);
     assert!(
-        text.ends_with(
-            "} 1\n# HELP x_total Ever\n# TYPE x_total counter\nx_total{input=\"a\"} 2\n"
+        text.starts_with(
+            "# HELP x_total Ever\n# TYPE x_total counter\nx_total{input=\"a\"} 2\n# HELP x Now\n# TYPE x gauge\n"
         ),
         "{text}"
+    );
+}
+
+#[test]
+fn a_type_stays_if_all_samples_with_its_names_fit() {
+    let parts = "x_bucket{le=\"+Inf\"} 2\nx_sum 1\nx_count 2\n";
+    let histogram = &*format!("# TYPE x histogram\n{parts}");
+    let untyped = "x_bucket untyped, x_count untyped, x_sum untyped";
+    for (pages, expected) in [
+        (["x 1\n", "# TYPE x gauge\nx 2\n"], "x gauge"),
+        (["x 1\n", "# TYPE x counter\nx 2\n"], "x counter"),
+        (
+            ["# TYPE x counter\nx 1\n", "# TYPE x gauge\nx 2\n"],
+            "x untyped",
+        ),
+        ([parts, histogram], "x histogram"),
+        ([&format!("x_sum 1\n{histogram}"), ""], "x histogram"),
+        (["x_count 1\n", histogram], untyped),
+        (
+            [&format!("{histogram}x{{quantile=\"0.5\"}} 1\n"), ""],
+            &format!("x untyped, {untyped}"),
+        ),
+    ] {
+        for pages in [pages, [pages[1], pages[0]]] {
+            let (text, _) = merge(Format::Text, false, &[], &pages);
+            let types: Vec<_> = text
+                .lines()
+                .filter_map(|it| it.strip_prefix("# TYPE "))
+                .collect();
+            assert_eq!(types.join(", "), expected, "{pages:?}");
+        }
+    }
+}
+
+#[test]
+fn prometheus_3_gets_the_bounds_that_it_would_store_directly() {
+    let mut page = Page::new(Format::Text).scraper_normalizes_bounds(true);
+    for (header, input) in [("# TYPE x summary\n", "a"), ("", "b")] {
+        let source = parse(&format!("{header}x{{quantile=\"1\"}} 2\n"), input).unwrap();
+        page.add_source(&Arc::new(source), true);
+    }
+    while page.write_source_family() {}
+    assert_eq!(
+        String::from_utf8(page.finish()).unwrap(),
+        "# TYPE x untyped\nx{input=\"a\",quantile=\"1.0\"} 2\nx{input=\"b\",quantile=\"1\"} 2\n"
     );
 }
 
 /// The samples of a page, by name and labels.
 fn samples(text: &str) -> BTreeMap<(String, String), (u64, Option<i64>)> {
     let source = parse(text, "").unwrap();
-    assert_eq!(source.omitted, 0, "{text}");
     let mut samples = BTreeMap::new();
     for family in &source.families {
+        assert_eq!(family.omitted, 0, "{text}");
         for sample in &family.samples {
             let labels = [sample.labels, sample.written_bound]
                 .map(|span| span.of(&source.text))
@@ -139,22 +187,6 @@ proptest! {
         let expected = BTreeMap::from([(series, (value.to_bits(), Some(ms)))]);
         for format in [Format::Text, Format::OpenMetrics] {
             prop_assert_eq!(&samples(&merge(format, true, &[], &[&page]).0), &expected);
-        }
-    }
-
-    #[test]
-    fn each_sample_of_colliding_families_is_written_once_or_counted(
-        pages in proptest::array::uniform2(
-            "(# TYPE x(_total|_sum|_created)? (counter|gauge|histogram|summary|info|gaugehistogram)\n|\
-             x(_total|_sum|_created|_bucket|_info|_gsum)?(\\{le=\"[12]\"\\})? 1\n){0,12}"
-        ),
-    ) {
-        let count = |text: &str| text.lines().filter(|line| line.starts_with('x')).count();
-        for format in [Format::Text, Format::OpenMetrics] {
-            let (text, omitted) = merge(format, false, &[], &[&pages[0], &pages[1]]);
-            let lines: std::collections::BTreeSet<_> = text.lines().collect();
-            prop_assert_eq!(lines.len(), text.lines().count(), "{}", text);
-            prop_assert_eq!(count(&text) + omitted as usize, count(&pages.concat()));
         }
     }
 }

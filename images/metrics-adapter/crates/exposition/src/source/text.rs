@@ -1,6 +1,6 @@
 //! Writes the samples of a source in the text formats.
 
-use super::{Family, Sample};
+use super::{Family, Part, Sample};
 use crate::labels::{escape, is_metric_name};
 use crate::number;
 
@@ -59,7 +59,10 @@ impl<'a> Lines<'a> {
             Some(ms) => push(out, [" ", &ms.max(0).to_string()]),
             None => {}
         }
-        if let Some(exemplar) = sample.exemplar().filter(|_| self.has_exemplars) {
+        if let Some(exemplar) = sample.exemplar()
+            && self.has_exemplars
+            && matches!(sample.part, Part::Value | Part::Bucket)
+        {
             push(out, [" # {", &exemplar.labels, "} "]);
             number::push(out, exemplar.value);
             if let Some(seconds) = exemplar.timestamp_seconds {

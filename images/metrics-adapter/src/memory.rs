@@ -1,0 +1,224 @@
+//! Keeps the pages of Prometheus inputs within the container's memory limit, by evicting the largest one.
+//!
+//! Each page lives in a [`Slot`], from its first byte until the last response has used it. Its memory is estimated and
+//! not measured, because the allocator keeps freed memory, which would evict pages long after a peak.
+//!
+//! Parsing and rendering borrow pages, so an eviction would free nothing meanwhile. All three need the [`Turn`].
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock, Weak};
+
+use axum::body::Bytes;
+use exposition::source::Source;
+use parking_lot::Mutex;
+
+/// Memory of the idle process.
+const BASE_BYTES: usize = 4 << 20;
+/// Parsed and written, a usual page needs this many times its length.
+const GROWTH: usize = 3;
+
+/// The budget of this process.
+pub(crate) static BUDGET: LazyLock<Budget> = LazyLock::new(|| {
+    let limit = Some(management::memory_bytes())
+        .filter(|limit| *limit < management::machine_memory_bytes());
+    Budget {
+        limit_bytes: limit.and_then(|limit| limit.try_into().ok()),
+        ..Budget::default()
+    }
+});
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the pages of all sources do not fit into the container's memory limit, and this is the largest one"
+)]
+pub(crate) struct Evicted;
+
+#[derive(Debug, Default)]
+pub(crate) struct Budget {
+    limit_bytes: Option<usize>,
+    slots: Mutex<Vec<Weak<Slot>>>,
+    other_inputs_bytes: AtomicUsize,
+    unsent_bytes: AtomicUsize,
+    turn: tokio::sync::Mutex<()>,
+    /// The number of evicted pages, and the input of the last one.
+    evictions: Mutex<(u64, String)>,
+}
+
+/// The right to borrow and to evict pages. Without a limit, any number of tasks have it.
+pub(crate) struct Turn<'a> {
+    budget: &'a Budget,
+    _guard: Option<tokio::sync::MutexGuard<'a, ()>>,
+}
+
+/// The page of one scrape.
+#[derive(Debug)]
+pub struct Slot {
+    input: String,
+    /// `None` after an eviction.
+    content: Mutex<Option<Content>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Content {
+    pub(crate) body: Vec<u8>,
+    pub(crate) page: Arc<Source>,
+    /// The length of the body, as far as it is known.
+    pub(crate) length: usize,
+    /// The memory for the body while it is received or parsed.
+    pub(crate) body_bytes: usize,
+    /// The memory for storing the parsed page and writing it once.
+    pub(crate) page_bytes: usize,
+}
+
+/// A response, which counts until it is sent.
+struct Unsent(&'static Budget, Bytes);
+
+// === impl Budget ===
+
+impl Budget {
+    pub(crate) fn slot(&self, input: &str) -> Arc<Slot> {
+        let slot = Arc::new(Slot {
+            input: input.to_owned(),
+            content: Mutex::new(Some(Content::default())),
+        });
+        let mut slots = self.slots.lock();
+        slots.retain(|slot| slot.strong_count() > 0);
+        slots.push(Arc::downgrade(&slot));
+        slot
+    }
+
+    pub(crate) async fn turn(&self) -> Turn<'_> {
+        let guard = match self.limit_bytes {
+            Some(_) => Some(self.turn.lock().await),
+            None => None,
+        };
+        Turn {
+            budget: self,
+            _guard: guard,
+        }
+    }
+
+    /// Like [`Turn::make_room`], for a task that does not have the turn.
+    pub(crate) async fn make_room(&self) {
+        if self.victim().is_some() {
+            self.turn().await.make_room();
+        }
+    }
+
+    pub(crate) fn set_other_inputs_bytes(&self, bytes: usize) {
+        self.other_inputs_bytes.store(bytes, Relaxed);
+    }
+
+    pub(crate) fn count_until_sent(&'static self, body: Bytes) -> Bytes {
+        self.unsent_bytes.fetch_add(body.len(), Relaxed);
+        Bytes::from_owner(Unsent(self, body))
+    }
+
+    pub(crate) fn evictions(&self) -> (u64, String) {
+        self.evictions.lock().clone()
+    }
+
+    /// The largest page, if all pages need too much. Names break a tie, so that each scrape loses the same input.
+    fn victim(&self) -> Option<Arc<Slot>> {
+        let limit = self.limit_bytes?;
+        let taken =
+            BASE_BYTES + self.other_inputs_bytes.load(Relaxed) + self.unsent_bytes.load(Relaxed);
+        // A quarter is left for the allocator and for socket buffers. Small pages always have room.
+        let room = (limit / 4 * 3).saturating_sub(taken).max(limit / 16);
+
+        let slots: Vec<_> = self.slots.lock().iter().filter_map(Weak::upgrade).collect();
+        let needed: usize = slots
+            .iter()
+            .flat_map(|slot| slot.with(|it| it.body_bytes + it.page_bytes))
+            .sum();
+        if needed <= room {
+            return None;
+        }
+        let size = |slot: &Slot| slot.with(|it| it.page_bytes.max(it.length * GROWTH)).ok();
+        slots
+            .iter()
+            .max_by_key(|slot| (size(slot), &slot.input))
+            .cloned()
+    }
+}
+
+// === impl Turn ===
+
+impl Turn<'_> {
+    /// Evicts the largest pages until the others fit.
+    pub(crate) fn make_room(&self) {
+        while let Some(slot) = self.budget.victim() {
+            *slot.content.lock() = None;
+            let mut evictions = self.budget.evictions.lock();
+            *evictions = (evictions.0 + 1, slot.input.clone());
+        }
+    }
+}
+
+// === impl Slot ===
+
+impl Slot {
+    pub(crate) fn with<T>(&self, action: impl FnOnce(&mut Content) -> T) -> Result<T, Evicted> {
+        self.content.lock().as_mut().map(action).ok_or(Evicted)
+    }
+}
+
+// === impl Content ===
+
+impl Content {
+    /// Accounts for a body of at least this length. The allocator may keep its memory, so it counts twice.
+    pub(crate) fn expect_length(&mut self, length: usize) {
+        self.length = self.length.max(length);
+        self.body_bytes = 2 * self.length;
+    }
+}
+
+// === impl Unsent ===
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.1
+    }
+}
+
+impl Drop for Unsent {
+    fn drop(&mut self) {
+        self.0.unsent_bytes.fetch_sub(self.1.len(), Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Receives pages with these sizes in MiB, one after the other. Returns the sizes of those that stay.
+    async fn survivors(budget: &Budget, sizes: &[usize]) -> Vec<usize> {
+        let mut slots = Vec::new();
+        for size in sizes {
+            let slot = budget.slot(&size.to_string());
+            slot.with(|it| it.expect_length(size << 20)).unwrap();
+            budget.make_room().await;
+            slots.push(slot);
+        }
+        slots
+            .iter()
+            .flat_map(|slot| slot.with(|it| it.length >> 20))
+            .collect()
+    }
+
+    #[tokio::test]
+    async fn the_largest_page_is_evicted_whenever_it_arrives_but_only_under_a_limit() {
+        let budget = Budget {
+            limit_bytes: Some(64 << 20),
+            ..Budget::default()
+        };
+        assert_eq!(survivors(&budget, &[16, 1, 8]).await, [1, 8]);
+        assert_eq!(survivors(&budget, &[8, 1, 16]).await, [8, 1]);
+        assert_eq!(survivors(&budget, &[16, 1]).await, [16, 1]);
+        assert_eq!(budget.evictions(), (2, "16".to_owned()));
+
+        budget.set_other_inputs_bytes(60 << 20);
+        assert_eq!(survivors(&budget, &[8, 1]).await, [1]);
+        assert_eq!(survivors(&Budget::default(), &[1 << 20]).await, [1 << 20]);
+    }
+}
