@@ -2,10 +2,13 @@
 //! output.
 
 mod cat;
+mod catalog;
 mod keys;
-mod listing;
+mod limits;
 mod ls;
 mod margins;
+mod meter;
+mod prune;
 mod read;
 mod request;
 mod restore;
@@ -13,6 +16,7 @@ mod select;
 mod status;
 mod streams;
 mod verify;
+mod walk;
 mod window;
 
 use std::convert::Infallible;
@@ -22,16 +26,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use futures_util::{StreamExt, TryStreamExt, stream};
-use management::Progress;
 use object_storage::Counters;
 use serde_json::json;
-use tailing::archive::{REQUESTS, Saved};
 use tailing::journal::JournalState;
 use tailing::store::Failure;
 use tokio::runtime::Runtime;
 
-use crate::clock::wall_time;
 use crate::config::Config;
 use crate::config::args::{ArchiveSubcommand, CommonArgs, FormatArgs};
 use crate::journal::StateDir;
@@ -171,12 +171,6 @@ fn is_closed(error: &anyhow::Error) -> bool {
 }
 
 impl StoreCommand<'_> {
-    /// Returns the saved logs of the stream that `--stream` names, or of all streams, and the prefixes whose
-    /// logs cannot be read.
-    async fn saved(&self) -> Result<(Vec<Saved>, Vec<String>)> {
-        self.open(self.listed(None).await?, None).await
-    }
-
     async fn probe(&self) -> Result<bool> {
         let fencing = self.store.probe().await?;
         let mut out = io::stdout().lock();
@@ -186,42 +180,6 @@ impl StoreCommand<'_> {
             writeln!(out, "fencing={}", fencing.as_str())?;
         }
         self.store.ensure_usable(fencing).await?;
-        Ok(false)
-    }
-
-    async fn prune(&self, keep: Duration) -> Result<bool> {
-        let age = |saved: &Saved| {
-            let stored_at = saved.objects.iter().map(|object| object.listed.stored_at);
-            wall_time().since(stored_at.max().unwrap_or_default())
-        };
-        // A log without a seal may still grow, unless no process has sealed it for a long time.
-        let dead_after = 2 * self.config.policy.idle;
-        let is_expired =
-            |saved: &Saved| age(saved) > keep && (saved.sealed || age(saved) > dead_after);
-        let (generations, _) = self.saved().await?;
-        let expired: Vec<Saved> = generations.into_iter().filter(is_expired).collect();
-
-        let mut progress = Progress::new("generations deleted", expired.len());
-        let mut objects = 0;
-        for saved in &expired {
-            objects += saved.objects.len();
-            let keys = saved.objects.iter().map(|object| object.listed.key.clone());
-            let delete = |key: String| async move { self.store.delete(&key).await };
-            let deletions = stream::iter(keys).map(delete).buffer_unordered(REQUESTS);
-            deletions.try_collect::<Vec<_>>().await?;
-            // The seal is deleted last. If the command is interrupted, the seal still shows how many objects
-            // are missing.
-            for key in &saved.seal_keys {
-                self.store.delete(key).await?;
-            }
-            progress.step(1);
-        }
-
-        let counts = [
-            ("generations", expired.len() as u64),
-            ("objects", objects as u64),
-        ];
-        self.print_totals("prune", &counts)?;
         Ok(false)
     }
 
@@ -278,6 +236,7 @@ async fn report_silence(counters: &Counters) -> Infallible {
 
 /// Prints a line to standard error. Standard output has only results.
 fn print_note(line: &str) {
+    meter::erase();
     // A closed standard error must not make the command fail.
     let _ = writeln!(io::stderr(), "{line}");
 }

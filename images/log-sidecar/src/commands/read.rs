@@ -17,12 +17,12 @@ use super::margins::{CLOCK_SKEW_MAX, ZONE_DIFFERENCE_MAX, shifted};
 use super::request::Request;
 use super::{StoreCommand, print_note};
 use tailing::archive::{Object, REQUESTS, Saved};
-use tailing::generation::{Compression, Origin, escaped, unescaped};
+use tailing::generation::{Compression, GenerationId, escaped, unescaped};
 use tailing::object::Label;
 use tailing::store::{Failure, Reader as _};
 
 /// Size of the objects that are downloaded ahead of their use.
-const AHEAD_BYTES_MAX: u64 = 32 * 1024 * 1024;
+const AHEAD_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Longest file name that file systems accept.
 const NAME_BYTES_MAX: usize = 255;
@@ -45,6 +45,16 @@ pub(super) struct Part<'p> {
 struct Readable<'p> {
     content: Box<dyn Read + 'p>,
     damage: &'p RefCell<Option<String>>,
+}
+
+/// Names restored files, such as `web/0001-access.log`: the stream, the sequence number, and the name of the log.
+/// Several hosts may have saved a log with the same number and name. All but the first one then get the id of their
+/// generation as well.
+#[derive(Default)]
+pub(super) struct FileNames<'a> {
+    /// The stream and the sequence number of the last file. Files come in that order.
+    group: (&'a str, u32),
+    used: HashSet<OsString>,
 }
 
 impl StoreCommand<'_> {
@@ -129,44 +139,6 @@ pub(super) fn skip_if_distant(
     Ok(())
 }
 
-/// The objects of a file's generations, in order.
-pub(super) fn objects<'s>(generations: &[&'s Saved]) -> impl Iterator<Item = &'s Object> {
-    generations.iter().flat_map(|saved| &saved.objects)
-}
-
-/// Returns the names of restored files, such as `web/0001-access.log`: the stream, the sequence number, and the
-/// name of the log. Several hosts may have saved a log with the same number and name. All but the first one
-/// then get the id of their generation as well.
-pub(super) fn names(files: &[Vec<&Saved>]) -> Vec<PathBuf> {
-    let mut used_names = HashSet::new();
-    let name = |origin: &Origin| {
-        let log_name = unescaped(&origin.name);
-        // The name comes from the store. A slash in it would lead to another directory of this machine.
-        let log_name = if log_name.contains(&b'/') {
-            escaped(origin.name.as_bytes()).into_bytes()
-        } else {
-            log_name
-        };
-        let name = |suffix: &str| {
-            let prefix = format!("{:04}-", origin.sequence);
-            let bytes_max = NAME_BYTES_MAX - ADDED_BYTES_MAX - prefix.len() - suffix.len();
-            let log_name = shortened(&log_name, bytes_max);
-            OsString::from_vec([prefix.as_bytes(), &log_name, suffix.as_bytes()].concat())
-        };
-        let mut name_in_dir = name("");
-        if !used_names.insert((origin.stream.clone(), name_in_dir.clone())) {
-            name_in_dir = name(&format!(".{}", origin.generation));
-        }
-        Path::new(&origin.stream).join(name_in_dir)
-    };
-    files
-        .iter()
-        .filter_map(|generations| generations.first())
-        .map(|generation| &generation.seal.origin)
-        .map(name)
-        .collect()
-}
-
 /// A name of a file with at most `bytes_max` bytes. A longer name is cut before its extensions, between two
 /// characters.
 fn shortened(name: &[u8], bytes_max: usize) -> Vec<u8> {
@@ -186,29 +158,19 @@ fn shortened(name: &[u8], bytes_max: usize) -> Vec<u8> {
     [&name[..end], extensions].concat()
 }
 
-/// Reports missing and damaged objects. Returns whether there are any.
-pub(super) fn report_missing(all: &[&Saved], unreadable_prefixes: &[String]) -> bool {
-    for prefix in unreadable_prefixes {
+/// Reports the missing and damaged objects of a generation. Returns whether there are any.
+pub(super) fn report_missing(saved: &Saved) -> bool {
+    let missing = saved.missing();
+    if missing > 0 {
         print_note(&format!(
-            "{prefix}: skipping these logs: their last object is damaged"
+            "{}: the store lacks {missing} objects of these logs",
+            saved.dir
         ));
     }
-
-    let mut is_incomplete = !unreadable_prefixes.is_empty();
-    for saved in all {
-        let missing = saved.missing();
-        if missing > 0 {
-            print_note(&format!(
-                "{}: the store lacks {missing} objects of these logs",
-                saved.dir
-            ));
-        }
-        for key in &saved.damaged {
-            print_note(&format!("{key}: damaged"));
-        }
-        is_incomplete |= missing > 0 || !saved.damaged.is_empty();
+    for key in &saved.damaged {
+        print_note(&format!("{key}: damaged"));
     }
-    is_incomplete
+    missing > 0 || !saved.damaged.is_empty()
 }
 
 /// When an object was uploaded, by the clock of the store.
@@ -234,6 +196,40 @@ pub(super) fn content<'p>(object: &Object, compressed: &'p Bytes) -> Result<Box<
         None => bail!(
             "cannot decompress the object {key}: its name must end with .zst or .gz; was it renamed?"
         ),
+    }
+}
+
+// === impl FileNames ===
+
+impl<'a> FileNames<'a> {
+    pub(super) fn next(
+        &mut self,
+        stream: &'a str,
+        sequence: u32,
+        id: GenerationId,
+        saved_name: &str,
+    ) -> PathBuf {
+        if self.group != (stream, sequence) {
+            self.group = (stream, sequence);
+            self.used = HashSet::new();
+        }
+
+        let mut log_name = unescaped(saved_name);
+        // The name comes from the store. A slash in it would lead to another directory of this machine.
+        if log_name.contains(&b'/') {
+            log_name = escaped(saved_name.as_bytes()).into_bytes();
+        }
+        let name = |suffix: &str| {
+            let prefix = format!("{sequence:04}-");
+            let bytes_max = NAME_BYTES_MAX - ADDED_BYTES_MAX - prefix.len() - suffix.len();
+            let log_name = shortened(&log_name, bytes_max);
+            OsString::from_vec([prefix.as_bytes(), &log_name, suffix.as_bytes()].concat())
+        };
+        let mut name_in_dir = name("");
+        if !self.used.insert(name_in_dir.clone()) {
+            name_in_dir = name(&format!(".{id}"));
+        }
+        Path::new(stream).join(name_in_dir)
     }
 }
 

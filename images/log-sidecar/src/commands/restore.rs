@@ -1,9 +1,11 @@
 //! `restore` and `export`: write saved logs to files.
 
+use std::cell::OnceCell;
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::{self, BufWriter};
+use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, ensure};
@@ -14,6 +16,7 @@ use timestamps::WallNs;
 use super::cat::{Notes, Printer};
 use super::read::{Part, take_objects};
 use super::request::Request;
+use super::walk::Walk;
 use super::{StoreCommand, print_note};
 use crate::config::args::{ExportArgs, RestoreArgs};
 use crate::owner::Owner;
@@ -25,76 +28,96 @@ enum ExportFormat {
     Gzip,
 }
 
+/// A file that `restore` is writing under its hidden name.
+struct Restored<'a> {
+    path: PathBuf,
+    /// Set when the first object of the file is due.
+    file: SharedFile,
+    printer: Printer<'a, BufWriter<SharedFile>>,
+    is_damaged: bool,
+}
+
+/// A file that is created after its writer.
+#[derive(Clone, Default)]
+struct SharedFile(Rc<OnceCell<File>>);
+
 impl StoreCommand<'_> {
     /// Writes each file with the lines that `cat` prints of it.
     pub(super) async fn restore(&self, args: &RestoreArgs) -> Result<bool> {
         let request = Request::by_time(&args.time, &self.config.descriptions)?;
-        let (saved, unreadable_prefixes) = self
-            .open(self.listed(Some(&request)).await?, Some(&request))
-            .await?;
+        let walk = self.walk_window(self.listed().await?, &request).await?;
         let dir = &args.dir;
         create_output_dir(dir)?;
-        let mut plan = self.plan(&request, &saved, &unreadable_prefixes).await?;
+        self.refuse_existing(&walk, &request, dir).await?;
+
         let mut notes = Notes::default();
-        for log in plan.files.extract_if(.., |log| log.objects.is_empty()) {
-            notes.add_skipped(&log);
-        }
-        for log in &plan.files {
-            let path = dir.join(&log.name);
-            ensure!(
-                !path.exists(),
-                "{} exists already; choose an empty directory",
-                path.display()
-            );
-        }
-
-        let mut is_incomplete = plan.is_incomplete;
+        let mut is_damaged = false;
         let mut count = 0;
-        let mut progress = Progress::new("files restored", plan.files.len());
-        let mut downloads = self.download(plan.objects());
-        for log in &plan.files {
-            let path = dir.join(&log.name);
-            fs::create_dir_all(path.parent().unwrap_or(dir))?;
-            let file = begin(&path)?;
-            let mut printer = Printer::new(BufWriter::new(&file), &request);
-            printer.begin_file(log)?;
-            let copy = |part: &Part<'_>| printer.print_part(part, &Owner::new());
-            let is_damaged = take_objects(&mut downloads, &log.objects, &request, copy).await?;
-            printer
-                .end_file()
-                .and_then(|()| printer.finish())
-                .with_context(|| format!("cannot write {}", path.display()))?;
-            printer.add_notes(&log.name.display().to_string(), &mut notes);
-            file.set_modified(UNIX_EPOCH + log.modified_at.since(WallNs::ZERO))?;
-            progress.step(1);
-
-            let unfinished = unfinished(&path);
-            if is_damaged {
-                // An incomplete file keeps its hidden name, so that no program reads it as a complete one.
-                print_note(&format!(
-                    "this file is incomplete: {}",
-                    unfinished.display()
-                ));
-                is_incomplete = true;
-            } else if request.times.is_some() && !printer.take_has_printed() {
-                fs::remove_file(unfinished)?;
-                continue;
-            } else {
-                fs::rename(unfinished, path)?;
-            }
-            count += 1;
-        }
+        let mut progress = Progress::new(
+            "files restored",
+            walk.files().filter_map(|it| it.name).count(),
+        );
+        let mut current = None;
+        let is_incomplete = self
+            .for_each_plan(&walk, &request, async |plan| {
+                let mut downloads = self.download(plan.objects());
+                for log in &plan.files {
+                    let restored =
+                        current.get_or_insert_with(|| Restored::new(dir.join(log.name), &request));
+                    if !log.objects.is_empty() {
+                        restored.create()?;
+                    }
+                    restored.printer.begin_section(log)?;
+                    let copy = |part: &Part<'_>| restored.printer.print_part(part, &Owner::new());
+                    restored.is_damaged |=
+                        take_objects(&mut downloads, &log.objects, &request, copy).await?;
+                    if log.section.ends_file {
+                        count += u64::from(restored.finish(log.section.modified_at, &request)?);
+                        restored.printer.add_notes(log.name, &mut notes);
+                        is_damaged |= restored.is_damaged;
+                        current = None;
+                        progress.step(1);
+                    }
+                }
+                Ok(())
+            })
+            .await?;
         notes.print(&request);
         self.print_totals("restore", &[("files", count)])?;
-        Ok(is_incomplete)
+        Ok(is_incomplete || is_damaged)
+    }
+
+    /// Fails before anything is written if `restore` would replace a file.
+    async fn refuse_existing(
+        &self,
+        walk: &Walk<'_>,
+        request: &Request<'_>,
+        dir: &Path,
+    ) -> Result<()> {
+        if !walk
+            .files()
+            .filter_map(|it| it.name)
+            .any(|name| dir.join(name).exists())
+        {
+            return Ok(());
+        }
+        // The window may need nothing of the existing files.
+        walk.for_each_batch(async |batch| {
+            for log in self.plan(request, batch).await?.files {
+                if !log.objects.is_empty() {
+                    ensure_absent(&dir.join(log.name))?;
+                }
+            }
+            Ok(())
+        })
+        .await?;
+        Ok(())
     }
 
     /// Writes each object that has a wanted line. It stays whole, because the name of its file has its offset.
     pub(super) async fn export(&self, args: &ExportArgs) -> Result<bool> {
         let request = Request::by_time(&args.time, &self.config.descriptions)?;
-        let (saved, unreadable_prefixes) = self
-            .open(self.listed(Some(&request)).await?, Some(&request))
-            .await?;
+        let walk = self.walk_window(self.listed().await?, &request).await?;
         let dir = &args.dir;
         create_output_dir(dir)?;
         let format = if args.gzip {
@@ -102,37 +125,130 @@ impl StoreCommand<'_> {
         } else {
             ExportFormat::Plain
         };
-        let plan = self.plan(&request, &saved, &unreadable_prefixes).await?;
 
-        let mut is_incomplete = plan.is_incomplete;
         let mut notes = Notes::default();
-        let mut count = plan.objects().count();
-        let mut progress = Progress::new("objects exported", count);
-        let mut downloads = self.download(plan.objects());
-        for log in &plan.files {
-            let path = dir.join(&log.name);
-            fs::create_dir_all(path.parent().unwrap_or(dir))?;
-            let mut printer = Printer::new(io::sink(), &request);
-            printer.begin_file(log)?;
-            let copy = |part: &Part<'_>| {
-                progress.step(1);
-                if request.line_times().is_some() {
-                    printer.print_part(part, &Owner::new())?;
-                    printer.end_file()?;
-                    if !printer.take_has_printed() {
-                        count -= 1;
-                        return Ok(());
+        let mut is_damaged = false;
+        let mut count = 0;
+        let mut done = 0;
+        let mut total = walk.object_count();
+        let mut progress = Progress::new("objects exported", total);
+        let mut printer = Printer::new(io::sink(), &request);
+        let is_incomplete = self
+            .for_each_plan(&walk, &request, async |plan| {
+                let listed = plan
+                    .files
+                    .iter()
+                    .flat_map(|it| it.section.objects())
+                    .count();
+                count += plan.objects().count();
+                total = total.saturating_sub(listed - plan.objects().count());
+                let mut downloads = self.download(plan.objects());
+                for log in &plan.files {
+                    let path = dir.join(log.name);
+                    fs::create_dir_all(path.parent().unwrap_or(dir))?;
+                    printer.begin_section(log)?;
+                    let copy = |part: &Part<'_>| {
+                        done += 1;
+                        progress.reach(done, total);
+                        if request.line_times().is_some() {
+                            printer.print_part(part, &Owner::new())?;
+                            printer.end_file()?;
+                            if !printer.take_has_printed() {
+                                count -= 1;
+                                return Ok(());
+                            }
+                        }
+                        export_object(part, &path, format)
+                    };
+                    is_damaged |=
+                        take_objects(&mut downloads, &log.objects, &request, copy).await?;
+                    if log.section.ends_file {
+                        printer.add_notes(log.name, &mut notes);
+                        printer = Printer::new(io::sink(), &request);
                     }
                 }
-                export_object(part, &path, format)
-            };
-            is_incomplete |= take_objects(&mut downloads, &log.objects, &request, copy).await?;
-            printer.add_notes(&log.name.display().to_string(), &mut notes);
-        }
+                Ok(())
+            })
+            .await?;
+        progress.reach(done, done);
         notes.print(&request);
         self.print_totals("export", &[("objects", count as u64)])?;
-        Ok(is_incomplete)
+        Ok(is_incomplete || is_damaged)
     }
+}
+
+// === impl Restored ===
+
+impl<'a> Restored<'a> {
+    fn new(path: PathBuf, request: &'a Request<'a>) -> Self {
+        let file = SharedFile::default();
+        Self {
+            path,
+            printer: Printer::new(BufWriter::new(file.clone()), request),
+            file,
+            is_damaged: false,
+        }
+    }
+
+    /// Creates the file, unless an earlier section has.
+    fn create(&self) -> Result<()> {
+        if self.file.0.get().is_none() {
+            ensure_absent(&self.path)?;
+            fs::create_dir_all(self.path.parent().unwrap_or(Path::new(".")))?;
+            let file = begin(&self.path)?;
+            self.file.0.get_or_init(|| file);
+        }
+        Ok(())
+    }
+
+    /// Gives the file its name and its time. Returns whether there is a file.
+    fn finish(&mut self, modified_at: WallNs, request: &Request<'_>) -> Result<bool> {
+        let Self { path, printer, .. } = self;
+        let Some(file) = self.file.0.get() else {
+            return Ok(false);
+        };
+        printer
+            .end_file()
+            .and_then(|()| printer.finish())
+            .with_context(|| format!("cannot write {}", path.display()))?;
+        file.set_modified(UNIX_EPOCH + modified_at.since(WallNs::ZERO))?;
+
+        let unfinished = unfinished(path);
+        if self.is_damaged {
+            // An incomplete file keeps its hidden name, so that no program reads it as a complete one.
+            print_note(&format!(
+                "this file is incomplete: {}",
+                unfinished.display()
+            ));
+        } else if request.times.is_some() && !printer.take_has_printed() {
+            fs::remove_file(unfinished)?;
+            return Ok(false);
+        } else {
+            fs::rename(unfinished, path)?;
+        }
+        Ok(true)
+    }
+}
+
+// === impl SharedFile ===
+
+impl Write for SharedFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.get().ok_or(io::ErrorKind::NotFound)?.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn ensure_absent(path: &Path) -> Result<()> {
+    ensure!(
+        !path.exists(),
+        "{} exists already; choose an empty directory",
+        path.display()
+    );
+    Ok(())
 }
 
 fn create_output_dir(dir: &Path) -> Result<()> {

@@ -1,30 +1,33 @@
-//! `--namespace`, `--pod` and `--container` of `cat` and `ls`: select saved logs by the names in their prefixes.
+//! Selects saved logs by the names in their keys: `--stream`, `--namespace`, `--pod` and `--container`.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::cell::RefCell;
+use std::collections::{BTreeSet, HashSet};
+use std::hash::{BuildHasher, RandomState};
 
 use anyhow::Result;
 use management::ConfigError;
 use management::settings::Location;
-use tailing::archive::Saved;
+use tailing::archive::GenerationKey;
 
-use super::listing::stream_dir;
-use super::request::Request;
+use super::catalog::{Catalog, Position};
+use super::limits::Limits;
+use super::meter::Meter;
 use super::streams::one_of_nearest;
 use super::{StoreCommand, print_note};
 use crate::config::args::OwnerArgs;
 use crate::owner::{Owner, Templates, certain_names};
 use crate::pattern::NamePattern;
 
-/// The possible owners of the generations in each directory.
-type Candidates = BTreeMap<String, Vec<Owner>>;
-
-/// The saved logs that the flags of a command select.
+/// The generations that the flags of a command select.
 pub(super) struct Selection {
-    pub(super) saved: Vec<Saved>,
-    /// Prefixes of selected generations without a readable object.
-    pub(super) unreadable_prefixes: Vec<String>,
-    /// The owner of each selected generation, by its prefix.
-    pub(super) owners: HashMap<String, Owner>,
+    pub(super) catalog: Catalog,
+    pub(super) positions: Vec<Position>,
+}
+
+/// Knows to whom a generation belongs, and which owners are wanted.
+pub(super) struct Owners<'a> {
+    templates: Templates,
+    filters: Vec<Filter<'a>>,
 }
 
 /// One of the flags, with its value.
@@ -34,53 +37,58 @@ struct Filter<'a> {
 }
 
 impl StoreCommand<'_> {
-    /// Finds the selected logs by the list of the store, so no object of other logs is downloaded.
-    pub(super) async fn selection(
-        &self,
-        args: &OwnerArgs,
-        request: Option<&Request<'_>>,
-    ) -> Result<Selection> {
+    /// Lists the generations of the streams that `--stream` names, or of all streams.
+    pub(super) async fn listed(&self) -> Result<Selection> {
+        let meter = Meter::new("objects listed");
+        let all_streams = RefCell::new(BTreeSet::new());
+        let is_wanted = |key: &GenerationKey, _| {
+            meter.step();
+            if self.streams.is_empty() {
+                return true;
+            }
+            all_streams.borrow_mut().insert(key.stream.clone());
+            self.streams.contains(&key.stream)
+        };
+        let catalog = Catalog::list(
+            &self.store,
+            self.config.store.root(),
+            Limits::new(),
+            is_wanted,
+        )
+        .await?;
+        self.require_streams(&all_streams.into_inner())?;
+        let positions = catalog.positions().collect();
+        Ok(Selection { catalog, positions })
+    }
+
+    pub(super) fn owners<'a>(&self, args: &'a OwnerArgs) -> Result<Owners<'a>> {
         let streams = self.config.logs.iter().map(|logs| logs.stream_template());
         let templates = Templates::new(&self.config.store.prefix, streams);
         let filters = filters(args, &templates)?;
-        let mut listed = self.listed(request).await?;
+        Ok(Owners { templates, filters })
+    }
 
-        let mut candidates = Candidates::new();
-        for prefix in &listed.stream_dirs {
-            candidates.insert(prefix.clone(), templates.owners(prefix));
+    /// Finds the logs of the wanted owners by the list of the store, so no object of other logs is downloaded.
+    pub(super) async fn listed_of(&self, owners: &Owners<'_>) -> Result<Selection> {
+        let mut selection = self.listed().await?;
+        if !owners.filters.is_empty() {
+            report_foreign_prefixes(&selection, &owners.templates);
         }
-        if !filters.is_empty() {
-            report_foreign_prefixes(&candidates);
-        }
-        let mut earlier_flags: Vec<String> = Vec::new();
-        earlier_flags.extend(
-            self.streams
-                .iter()
-                .map(|stream| format!("--stream {stream}")),
-        );
-        for filter in filters {
-            filter.apply(&mut candidates, &earlier_flags)?;
+
+        let mut earlier_flags: Vec<_> = self
+            .streams
+            .iter()
+            .map(|stream| format!("--stream {stream}"))
+            .collect();
+        for (index, filter) in owners.filters.iter().enumerate() {
+            filter.apply(
+                &mut selection,
+                |dir| owners.candidates(dir, index),
+                &earlier_flags,
+            )?;
             earlier_flags.push(format!("--{} {}", filter.kind, filter.pattern));
         }
-
-        listed
-            .generations
-            .retain(|key, _| candidates.contains_key(stream_dir(&key.dir)));
-        let (saved, unreadable_prefixes) = self.open(listed, request).await?;
-        let owners = saved
-            .iter()
-            .map(|it| {
-                (
-                    it.dir.clone(),
-                    certain_names(&candidates[stream_dir(&it.dir)]),
-                )
-            })
-            .collect();
-        Ok(Selection {
-            saved,
-            unreadable_prefixes,
-            owners,
-        })
+        Ok(selection)
     }
 }
 
@@ -110,14 +118,46 @@ fn filters<'a>(args: &'a OwnerArgs, templates: &Templates) -> Result<Vec<Filter<
 }
 
 /// Prints a note about logs that another `store.url` has saved. They may belong to the wanted pod.
-fn report_foreign_prefixes(candidates: &Candidates) {
-    let mut foreign = candidates.iter().filter(|(_, owners)| owners.is_empty());
-    if let Some((first, _)) = foreign.next() {
-        let count = 1 + foreign.count();
+fn report_foreign_prefixes(selection: &Selection, templates: &Templates) {
+    let hasher = RandomState::new();
+    let mut hashes = HashSet::new();
+    let first = selection
+        .positions
+        .iter()
+        .map(|position| selection.catalog.key(*position).dir)
+        .filter(|dir| templates.owners(dir).is_empty())
+        .map(|dir| {
+            dir.trim_end_matches(|character| character != '/')
+                .to_owned()
+        })
+        .filter(|stream_dir| hashes.insert(hasher.hash_one(stream_dir)))
+        .min();
+    if let Some(first) = first {
+        let count = hashes.len();
         print_note(&format!(
             "skipping logs whose keys do not match store.url, such as {first} ({count} in all); to select \
              them, use the configuration with which they were saved"
         ));
+    }
+}
+
+// === impl Owners ===
+
+impl Owners<'_> {
+    /// The owner of the selected generation in this directory.
+    pub(super) fn of(&self, dir: &str) -> Owner {
+        certain_names(&self.candidates(dir, self.filters.len()))
+    }
+
+    /// The possible owners that pass the first filters.
+    fn candidates(&self, dir: &str, filter_count: usize) -> Vec<Owner> {
+        let mut owners = self.templates.owners(dir);
+        owners.retain(|owner| {
+            self.filters[..filter_count]
+                .iter()
+                .all(|it| it.matches(owner))
+        });
+        owners
     }
 }
 
@@ -130,16 +170,18 @@ impl Filter<'_> {
     /// No generation matches. The error lists the names that would match.
     fn apply(
         &self,
-        candidates: &mut Candidates,
+        selection: &mut Selection,
+        candidates: impl Fn(&str) -> Vec<Owner>,
         earlier_flags: &[String],
     ) -> Result<(), ConfigError> {
         let mut other_names = BTreeSet::new();
-        for owners in candidates.values_mut() {
+        selection.positions.retain(|position| {
+            let mut owners = candidates(&selection.catalog.key(*position).dir);
             let others = owners.extract_if(.., |owner| !self.matches(owner));
             other_names.extend(others.filter_map(|mut owner| owner.remove(self.kind)));
-        }
-        candidates.retain(|_, owners| !owners.is_empty());
-        if !candidates.is_empty() {
+            !owners.is_empty()
+        });
+        if !selection.positions.is_empty() {
             return Ok(());
         }
 

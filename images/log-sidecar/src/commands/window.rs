@@ -4,25 +4,26 @@
 //! times. A later upload proves nothing, because it may be a backlog. Nor does the date in a key, because `date-from`
 //! may have changed. Both count only with `--ordered`.
 
+mod generations;
 mod labels;
 mod ordered;
 mod uploads;
 
 use std::ops::{Range, RangeInclusive};
-use std::path::PathBuf;
+use std::path::Path;
 
 use anyhow::Result;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
-use tailing::archive::{Object, Saved, by_file};
-use tailing::generation::Origin;
+use tailing::archive::{Object, Saved};
 use tailing::store::{Failure, Reader as _};
-use timestamps::WallNs;
 
 use super::keys::KeyPattern;
 use super::margins::{CLOCK_SKEW_MAX, ZONE_DIFFERENCE_MAX, earliest_upload, shifted};
-use super::read::{Part, names, objects, report_missing, stored};
+use super::read::{Part, report_missing, stored};
 use super::request::Request;
+use super::select::Selection;
+use super::walk::{Entry, Opened, Piece, Section, Walk};
 use super::{StoreCommand, print_note};
 use crate::times::{Description, LineTimes, TimeFormat};
 use labels::Times;
@@ -32,23 +33,20 @@ const MANY_OBJECTS: usize = 100;
 /// Number of files that are sampled at the same time. Each sample is a whole object in memory.
 const CONCURRENT_FILES: usize = 4;
 
-/// The objects that a command must download.
+/// The objects that a command must download of one batch.
 pub(super) struct Plan<'s> {
     pub(super) files: Vec<PlannedFile<'s>>,
-    /// Whether objects that may have wanted lines are missing or damaged.
-    pub(super) is_incomplete: bool,
+    /// The number of objects that `--ordered` might skip.
+    later_count: usize,
 }
 
-/// A log file, with its objects that may have wanted lines.
+/// A section of a log file, with its objects that may have wanted lines.
 pub(super) struct PlannedFile<'s> {
     /// The name under which the file is restored.
-    pub(super) name: PathBuf,
-    pub(super) origin: &'s Origin,
-    pub(super) description: &'s Description,
+    pub(super) name: &'s Path,
+    pub(super) section: &'s Section<'s>,
     /// Whether objects without timestamps were left out only because they were uploaded after the window.
     pub(super) has_unjudged_lines: bool,
-    /// Time of the last write to the file.
-    pub(super) modified_at: WallNs,
     pub(super) objects: Vec<&'s Object>,
 }
 
@@ -61,11 +59,12 @@ struct Choice<'s> {
     has_unjudged_lines: bool,
 }
 
-/// Chooses the objects of one file.
+/// Chooses the objects of one section of a file.
 struct Planner<'a> {
     command: &'a StoreCommand<'a>,
     request: &'a Request<'a>,
     keys: &'a KeyPattern,
+    section: &'a Section<'a>,
     description: &'a Description,
 }
 
@@ -77,81 +76,123 @@ struct Sample {
 }
 
 impl StoreCommand<'_> {
-    /// Chooses the objects for a request, and reports those that are missing.
-    pub(super) async fn plan<'s>(
+    /// Opens the files that may have lines of a request.
+    pub(super) async fn walk_window(
         &self,
-        request: &Request<'s>,
-        saved: &'s [Saved],
-        unreadable_prefixes: &[String],
-    ) -> Result<Plan<'s>> {
-        let keys = &KeyPattern::new(&self.config.store.prefix);
-        let description_of = |saved: &Saved| request.descriptions.of((&saved.seal.origin).into());
-        let planner_of = |saved: &Saved| Planner {
-            command: self,
-            request,
-            keys,
-            description: description_of(saved),
-        };
-        let files = by_file(saved);
-        let mut choices = stream::iter(&files)
-            .map(|generations| planner_of(generations[0]).choose(generations))
-            .buffered(CONCURRENT_FILES)
-            .boxed_local();
+        selection: Selection,
+        request: &Request<'_>,
+    ) -> Result<Walk<'_>> {
+        let judge = |opened: &Opened| Some(generations::need(request, &opened.saved));
+        let mut walk = Walk::open(&self.store, selection, Some(request), judge).await?;
+        walk.group_by_file();
+        stream::iter(walk.entries.chunk_by_mut(Entry::shares_file))
+            .for_each_concurrent(CONCURRENT_FILES, |file| {
+                generations::widen(&self.store, &walk.archive, request, file)
+            })
+            .await;
+        Ok(walk)
+    }
 
-        let mut planned_files = Vec::new();
-        let mut later_objects = 0;
-        for (generations, name) in files.iter().zip(names(&files)) {
-            let choice = choices.try_next().await?.unwrap_or_default();
-            later_objects += choice.later_count;
-            if let (Some(first), Some(last)) = (generations.first().copied(), generations.last()) {
-                planned_files.push(PlannedFile {
-                    name,
-                    origin: &first.seal.origin,
-                    description: description_of(first),
-                    modified_at: last.seal.modified_at,
-                    objects: choice.objects,
-                    has_unjudged_lines: choice.has_unjudged_lines,
-                });
-            }
-        }
-        if later_objects >= MANY_OBJECTS {
+    /// Passes the plan of each batch to `visit`. Reports and returns whether objects that may have wanted lines are
+    /// missing or damaged.
+    pub(super) async fn for_each_plan(
+        &self,
+        walk: &Walk<'_>,
+        request: &Request<'_>,
+        mut visit: impl AsyncFnMut(&Plan<'_>) -> Result<()>,
+    ) -> Result<bool> {
+        for dir in &walk.unreadable_dirs {
             print_note(&format!(
-                "downloading {later_objects} objects that were uploaded long after --until; if timestamps never go \
-                 back by more than a day, --ordered is faster"
+                "{dir}: skipping these logs: their last object is damaged"
             ));
         }
 
-        let mut relevant = Vec::new();
-        for generation in saved {
-            if !planner_of(generation).has_only_expired(generation).await? {
-                relevant.push(generation);
-            }
-        }
-        Ok(Plan {
-            files: planned_files,
-            is_incomplete: report_missing(&relevant, unreadable_prefixes),
-        })
+        let keys = KeyPattern::new(&self.config.store.prefix);
+        let mut is_incomplete = !walk.unreadable_dirs.is_empty();
+        let mut has_only_expired = false;
+        let has_vanished = walk
+            .for_each_batch(async |batch| {
+                let plan = self.plan(request, batch).await?;
+                plan.suggest_ordered();
+                for section in batch {
+                    let planner = self.planner(request, &keys, section);
+                    for piece in &section.pieces {
+                        has_only_expired =
+                            has_only_expired || planner.has_only_expired(piece).await?;
+                        if piece.is_last() && !std::mem::take(&mut has_only_expired) {
+                            is_incomplete |= report_missing(&piece.saved);
+                        }
+                    }
+                }
+                visit(&plan).await
+            })
+            .await?;
+        Ok(is_incomplete || has_vanished)
     }
 
-    /// Whether a generation may have wanted lines, judged by its seal and its first and last object.
-    pub(super) async fn may_reach_window(&self, saved: &Saved, request: &Request<'_>) -> bool {
-        let has_other_times = match request.times {
-            Some(TimeFormat::Upload) => true,
-            Some(TimeFormat::Auto) => labels::excludes(request, saved),
-            _ => false,
+    /// Chooses the objects of a batch.
+    pub(super) async fn plan<'s>(
+        &self,
+        request: &Request<'_>,
+        batch: &'s [Section<'s>],
+    ) -> Result<Plan<'s>> {
+        let keys = KeyPattern::new(&self.config.store.prefix);
+        let mut choices = stream::iter(batch)
+            .map(|section| {
+                self.planner(request, &keys, section)
+                    .choose(section.objects().collect())
+            })
+            .buffered(CONCURRENT_FILES)
+            .boxed_local();
+
+        let mut plan = Plan {
+            files: Vec::new(),
+            later_count: 0,
         };
-        if !has_other_times {
-            return true;
+        for section in batch {
+            let choice = choices.try_next().await?.unwrap_or_default();
+            plan.later_count += choice.later_count;
+            if let Some(name) = &section.name {
+                plan.files.push(PlannedFile {
+                    name,
+                    section,
+                    objects: choice.objects,
+                    has_unjudged_lines: choice.has_unjudged_lines || section.has_unjudged_lines(),
+                });
+            }
         }
-        let uploads =
-            uploads::in_window(&self.store, &Vec::from_iter(&saved.objects), request).await;
-        uploads.end > 0 && uploads.start < saved.objects.len()
+        Ok(plan)
+    }
+
+    fn planner<'a>(
+        &'a self,
+        request: &'a Request<'a>,
+        keys: &'a KeyPattern,
+        section: &'a Section<'a>,
+    ) -> Planner<'a> {
+        Planner {
+            command: self,
+            request,
+            keys,
+            section,
+            description: request.descriptions.of(section.log),
+        }
     }
 }
 
 // === impl Plan ===
 
 impl<'s> Plan<'s> {
+    fn suggest_ordered(&self) {
+        let count = self.later_count;
+        if count >= MANY_OBJECTS {
+            print_note(&format!(
+                "downloading {count} objects that were uploaded long after --until; if timestamps never go back by \
+                 more than a day, --ordered is faster"
+            ));
+        }
+    }
+
     /// The objects of all files, in order.
     pub(super) fn objects(&self) -> impl Iterator<Item = &'s Object> {
         self.files.iter().flat_map(|file| &file.objects).copied()
@@ -161,10 +202,11 @@ impl<'s> Plan<'s> {
 // === impl Planner ===
 
 impl Planner<'_> {
-    async fn choose<'s>(self, generations: &[&'s Saved]) -> Result<Choice<'s>> {
+    async fn choose<'s>(self, objects: Vec<&'s Object>) -> Result<Choice<'s>> {
+        let generations: Vec<_> = self.section.pieces.iter().map(|it| &it.saved).collect();
         let store = &self.command.store;
         let mut choice = Choice {
-            objects: objects(generations).collect(),
+            objects,
             ..Choice::default()
         };
         let objects = &mut choice.objects;
@@ -189,7 +231,7 @@ impl Planner<'_> {
             self.skip_earlier_uploads(objects).await?;
         }
         if is_auto {
-            let times = self.classify(generations, count - objects.len()).await;
+            let times = self.classify(&generations, count - objects.len()).await;
             let uploads = uploads::in_window(store, objects, self.request).await;
             choice.has_unjudged_lines = times[uploads.end..].contains(&Times::Absent);
             *objects = self.near_window(objects, &times, uploads).await?;
@@ -224,11 +266,13 @@ impl Planner<'_> {
         times: &[Times],
         uploads: Range<usize>,
     ) -> Result<Vec<&'s Object>> {
-        let has_timestamps = times.iter().any(|it| *it != Times::Absent);
+        // A wanted record may begin or go on in another batch, and a short section may have nothing else.
+        let cuts = [!self.section.begins_file, !self.section.ends_file];
+        let may_be_within_record = cuts.contains(&true) && objects.len() < MANY_OBJECTS;
+        let has_timestamps = may_be_within_record || times.iter().any(|it| *it != Times::Absent);
         let mut is_kept = vec![false; objects.len()];
         let mut indexes: Vec<_> = (0..objects.len()).collect();
-        for _direction in 0..2 {
-            let mut is_neighbour = false;
+        for mut is_neighbour in cuts {
             for &index in &indexes {
                 if times[index] == Times::Near || uploads.contains(&index) {
                     is_kept[index] = true;
@@ -267,7 +311,7 @@ impl Planner<'_> {
         {
             // The first recent lines may continue a record, so the last earlier timestamp is needed too.
             let mut previous = first_recent;
-            while first < previous && first_recent < objects.len() {
+            while first < previous && (first_recent < objects.len() || !self.section.ends_file) {
                 previous -= 1;
                 if !matches!(self.try_sample(objects[previous]).await, Ok(None)) {
                     break;
@@ -279,8 +323,9 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Whether a generation lacks objects, and all of them came before the window, as after expiry.
-    async fn has_only_expired(&self, saved: &Saved) -> Result<bool> {
+    /// Whether a piece proves that all missing objects of its generation came before the window, as after expiry.
+    async fn has_only_expired(&self, piece: &Piece) -> Result<bool> {
+        let saved = &piece.saved;
         let since = self.request.since;
         if saved.missing() == 0 || !saved.damaged.is_empty() || since == Timestamp::MIN {
             return Ok(false);
@@ -291,7 +336,9 @@ impl Planner<'_> {
             .objects
             .iter()
             .rposition(|object| stored(object) < earliest);
-        let index = last_old.unwrap_or(0);
+        let Some(index) = last_old.or(piece.is_first().then_some(0)) else {
+            return Ok(false);
+        };
         let object = &saved.objects[index];
         // An object that cannot be read proves nothing, and must not fail a request that does not need it.
         let Ok(Some(label)) = self
@@ -302,7 +349,7 @@ impl Planner<'_> {
         else {
             return Ok(false);
         };
-        if u64::from(label.number) != index as u64 + saved.omitted + saved.missing() {
+        if u64::from(label.number) != (piece.earlier_objects + index) as u64 + saved.missing() {
             return Ok(false);
         }
         if last_old.is_some() {

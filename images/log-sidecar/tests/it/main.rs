@@ -14,6 +14,7 @@ mod config_errors;
 mod harness;
 mod layouts;
 
+mod batches;
 mod commands;
 mod crashes;
 mod described;

@@ -3,7 +3,7 @@
 //! Keys are read from their end, so logs are found below any directory of the store:
 //! `…/STREAM/GENERATION/START.zst`, and the seal beside them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use crate::generation::{Compression, GenerationId};
 use crate::object::{Label, Seal};
@@ -193,26 +193,4 @@ fn so_far(label: Label, start: u64, bytes: u64) -> Seal {
         modified_at: label.modified_at,
         gaps: Vec::new(),
     }
-}
-
-/// Groups generations by log file. A file has several if it was quiet for long, or if each day has its own.
-/// Files without any object are left out.
-#[must_use]
-pub fn by_file(all: &[Saved]) -> Vec<Vec<&Saved>> {
-    let mut files: Vec<Vec<&Saved>> = Vec::new();
-    let mut file_indexes = HashMap::new();
-    for saved in all {
-        let origin = &saved.seal.origin;
-        let file_index = origin
-            .follows
-            .and_then(|id| file_indexes.get(&(&origin.stream, id)).copied())
-            .unwrap_or(files.len());
-        match files.get_mut(file_index) {
-            Some(file) => file.push(saved),
-            None => files.push(vec![saved]),
-        }
-        file_indexes.insert((&origin.stream, origin.generation), file_index);
-    }
-    files.retain(|file| file.iter().any(|saved| !saved.objects.is_empty()));
-    files
 }

@@ -1,10 +1,12 @@
 //! Prints the wanted lines of content that comes in pieces of any length.
 
 use std::io::{self, Write};
+use std::path::Path;
 
 use anyhow::Result;
 use jiff::Timestamp;
 use memchr::memchr;
+use tailing::timeline::LogName;
 
 use super::Notes;
 use super::grep::Grep;
@@ -91,38 +93,48 @@ impl<'a, W: Write> Printer<'a, W> {
     }
 
     /// Adds the name of the current file to the notes that apply to it.
-    pub(in crate::commands) fn add_notes(&self, file: &str, notes: &mut Notes) {
+    pub(in crate::commands) fn add_notes(&self, file: &Path, notes: &mut Notes) {
         let findings = &self.findings;
         let is_auto = self.request.times == Some(TimeFormat::Auto);
         if findings.has_parts_without_times && (is_auto || !findings.has_parts_with_times) {
-            notes.without_times.push(file.to_owned());
+            notes.without_times.push(file);
         }
         if self.times.as_ref().is_some_and(LineTimes::lacks_zone) && !findings.is_zone_described {
-            notes.without_zone.push(file.to_owned());
+            notes.without_zone.push(file);
         }
         if self
             .times
             .as_ref()
             .is_some_and(LineTimes::has_doubtful_dates)
         {
-            notes.with_doubtful_dates.push(file.to_owned());
+            notes.with_doubtful_dates.push(file);
         }
         if findings.has_late_lines {
-            notes.with_late_lines.push(file.to_owned());
+            notes.with_late_lines.push(file);
         }
         if findings.has_lines_without_output {
-            notes.without_output.push(file.to_owned());
+            notes.without_output.push(file);
         }
     }
 
+    /// Prepares for the objects of a section.
+    pub(in crate::commands) fn begin_section(&mut self, file: &PlannedFile<'_>) -> io::Result<()> {
+        if file.section.begins_file {
+            self.begin_file(file.section.log)?;
+        }
+        self.findings.has_parts_without_times |= file.has_unjudged_lines;
+        Ok(())
+    }
+
     /// Ends the output of the previous file, and resets the state for the next one.
-    pub(in crate::commands) fn begin_file(&mut self, log: &PlannedFile<'a>) -> io::Result<()> {
-        let file = (log.origin.stream.clone(), log.origin.name.clone());
+    fn begin_file(&mut self, log: LogName<'_>) -> io::Result<()> {
+        let description = self.request.descriptions.of(log);
+        let file = (log.stream.to_owned(), log.file.to_owned());
         // When a runtime rotates its log, the parts of a line may be in two files of the same name.
         if self.file != file {
             self.end_messages()?;
         }
-        self.grep = Grep::new(self.request, log.description.format.as_ref());
+        self.grep = Grep::new(self.request, description.format.as_ref());
 
         // The last line of the file before may have no line break.
         self.out.end_line()?;
@@ -130,10 +142,9 @@ impl<'a, W: Write> Printer<'a, W> {
         self.times = self
             .request
             .line_times()
-            .map(|format| LineTimes::described(format, &self.request.zone, log.description));
+            .map(|format| LineTimes::described(format, &self.request.zone, description));
         self.findings = FileFindings {
-            has_parts_without_times: log.has_unjudged_lines,
-            is_zone_described: log.description.zone.is_some(),
+            is_zone_described: description.zone.is_some(),
             ..FileFindings::default()
         };
         Ok(())

@@ -10,6 +10,7 @@ use tailing::timeline::{FormatId, Span, SpanReaders, Timeline, WallSeconds};
 
 use super::{ZONE_DIFFERENCE_MAX, shifted};
 use crate::commands::request::Request;
+use crate::commands::walk::Need;
 use crate::times::whole_seconds;
 
 /// Dividing fewer objects takes about as many requests as downloading them.
@@ -81,19 +82,21 @@ pub(super) fn timeline(request: &Request<'_>, saved: &Saved) -> Option<Timeline>
         .of(request.descriptions.format((&saved.seal.origin).into()))
 }
 
-/// Whether the seal of a generation proves that it has no record of the window.
-pub(super) fn excludes(request: &Request<'_>, saved: &Saved) -> bool {
+/// What the seal of a generation proves about its records in the window.
+pub(super) fn need(request: &Request<'_>, saved: &Saved) -> Need {
     let whole = Run {
         objects: 0..saved.objects.len(),
         before: Timeline::default(),
         after: timeline(request, saved),
     };
     match whole.verdict(&Window::new(request, saved)) {
-        Some(Times::Outside) => true,
-        Some(Times::Absent) => {
-            saved.seal.origin.follows.is_none() || saved.seal.objects > RECORD_OBJECTS_MAX
+        Some(Times::Outside) => Need::Outside,
+        Some(Times::Absent)
+            if saved.seal.origin.follows.is_none() || saved.seal.objects > RECORD_OBJECTS_MAX =>
+        {
+            Need::Untimed
         }
-        _ => false,
+        _ => Need::Wanted,
     }
 }
 
