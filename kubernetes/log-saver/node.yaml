@@ -64,9 +64,9 @@ spec:
           livenessProbe:
             httpGet: {path: /livez, port: logs-probe}
             periodSeconds: 10
-          # The lowest CPU weight, so other containers take precedence.
+          # With much less CPU, a full node delays the reading of files until rotation removes them.
           resources:
-            requests: {cpu: 1m, memory: 64Mi}
+            requests: {cpu: 100m, memory: 64Mi}
             limits: {memory: 128Mi}
           securityContext:
             allowPrivilegeEscalation: false

@@ -33,13 +33,11 @@ const LOG_TAIL_LINES: usize = 10;
 /// Shell functions that every command has.
 const FUNCTIONS: &str = include_str!("transcript/functions.sh");
 /// Variables of every command.
-const VARIABLES: [(&str, &str); 4] = [
+const VARIABLES: [(&str, &str); 3] = [
     ("LC_ALL", "C"),
     // With credentials, no request goes to the metadata service of a cloud.
     ("AWS_ACCESS_KEY_ID", "any"),
     ("AWS_SECRET_ACCESS_KEY", "any"),
-    // Otherwise log-sidecar uploads nothing while other tests keep the CPUs busy.
-    ("TEST_NORMAL_PRIORITY", "1"),
 ];
 
 /// Makes a test of each transcript `tests/behaviour/NAME.txt` of an image, and one that fails if a transcript has no

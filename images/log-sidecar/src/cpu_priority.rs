@@ -37,7 +37,7 @@ pub(crate) fn describe_cpu_weight() -> String {
             format!("other containers come first ({path} is {weight})")
         }
         Some((path, weight, _)) => format!(
-            "this container may slow others down ({path} is {weight}); request 100m of CPU in \
+            "this container may slow others down ({path} is {weight}); request 50m of CPU in \
              Kubernetes, or `cpu_shares: 256` in compose"
         ),
     }

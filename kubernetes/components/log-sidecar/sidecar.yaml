@@ -40,8 +40,8 @@ spec:
             httpGet: {path: /livez, port: logs-probe}
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
-            # The lowest CPU weight: when both need the CPU, the application gets it.
-            requests: {cpu: 1m, memory: 32Mi}
+            # With much less CPU, a full node delays the reading of files until truncation erases lines.
+            requests: {cpu: 50m, memory: 32Mi}
             limits: {memory: 256Mi}
           securityContext:
             # The user comes from the application. `null` removes the permissions that were copied with it.

@@ -57,7 +57,7 @@ spec:
             }),
             "resources": dyn({
               "limits": dyn({"memory": "256Mi"}),
-              "requests": dyn({"cpu": "1m", "memory": "32Mi"})
+              "requests": dyn({"cpu": "50m", "memory": "32Mi"})
             }),
             "restartPolicy": dyn("Always"),
             "securityContext": dyn({

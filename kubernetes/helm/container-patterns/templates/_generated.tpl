@@ -232,7 +232,7 @@ spec:
             httpGet: {path: /livez, port: logs-probe}
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
-            requests: {cpu: 1m, memory: 32Mi}
+            requests: {cpu: 50m, memory: 32Mi}
             limits: {memory: 256Mi}
           securityContext:
             privileged: null
