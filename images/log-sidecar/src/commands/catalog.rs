@@ -37,7 +37,7 @@ pub(super) struct Position(u32);
 struct Fragment {
     stream: TextId,
     id: GenerationId,
-    /// The key up to the stream. If the id is spelt in an unusual way, the whole directory, without a last slash.
+    /// The key up to the stream.
     prefix: TextId,
     packed: Packed,
 }
@@ -195,10 +195,7 @@ impl Fragment {
 
     fn dir(&self, texts: &Texts) -> String {
         let prefix = texts.text(self.prefix);
-        if prefix.is_empty() || prefix.ends_with('/') {
-            return format!("{prefix}{}/{}", texts.text(self.stream), self.id);
-        }
-        prefix.to_owned()
+        format!("{prefix}{}/{}", texts.text(self.stream), self.id)
     }
 }
 
@@ -258,7 +255,9 @@ impl Builder {
             self.limits.packed_bytes = self.limits.packed_bytes.saturating_sub(packed.size());
 
             let GenerationKey { stream, id, dir } = key;
-            let prefix = dir.strip_suffix(&format!("{stream}/{id}")).unwrap_or(&dir);
+            let prefix = dir
+                .strip_suffix(&format!("{stream}/{id}"))
+                .unwrap_or_default();
             fragments.push(Fragment {
                 stream: texts.id(&stream),
                 id,
@@ -291,7 +290,7 @@ mod tests {
     fn keys_in_any_order_come_back_sorted_and_an_abridged_catalog_has_the_same_sums() {
         let mut rng = testing::Rng::from_environment();
         let mut keys = Vec::new();
-        for dir in ["b/api/9-f-0", "a/web/2-f-0", "web/2-f-0", "a/web/010-F-0"] {
+        for dir in ["b/api/9-f-0", "a/web/2-f-0", "web/2-f-0", "a/web/10-f-0"] {
             keys.push(format!("{dir}/+{:019}.old.zst", 0));
             for start in (0..64).map(|bits| 1_u64 << bits) {
                 keys.extend(["gz", "zst"].map(|it| format!("{dir}/{start:020}.{it}")));

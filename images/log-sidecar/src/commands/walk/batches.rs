@@ -64,7 +64,13 @@ impl<'w> Walk<'_> {
                     continue;
                 }
                 let count = self.wanted_objects(entry);
-                if items == ITEMS_MAX || objects > 0 && objects + count > self.archive.limits.keys {
+                // A file is cut only if it needs more than a batch of its own.
+                let needed = match index {
+                    0 => file.entries.iter().map(|it| self.wanted_objects(it)).sum(),
+                    _ => count,
+                };
+                if items == ITEMS_MAX || objects > 0 && objects + needed > self.archive.limits.keys
+                {
                     batch.extend((first < index).then(|| self.section(&file, first, index)));
                     has_vanished |= self.load(std::mem::take(&mut batch), &mut visit).await?;
                     first = index;
