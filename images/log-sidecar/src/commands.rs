@@ -3,6 +3,7 @@
 
 mod cat;
 mod catalog;
+mod first_time;
 mod keys;
 mod limits;
 mod ls;

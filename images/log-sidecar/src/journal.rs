@@ -8,12 +8,14 @@ use std::time::UNIX_EPOCH;
 
 use management::{LoggedReasons, NamedMutex};
 use parking_lot::{Mutex, MutexGuard};
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{Access, FallocateFlags, access, fallocate};
 use tailing::journal::{FORMAT, JournalState, Medium, RESERVED_BYTES, UploadLines, WriteLock};
 use timestamps::WallNs;
 
 /// Name of the journal file in the state directory.
 const JOURNAL: &str = "journal";
+/// Name of the file that a process locks.
+const LOCK: &str = "lock";
 
 /// The state directory on the disk, which holds the journal file and its lock.
 pub(crate) struct StateDir {
@@ -42,7 +44,7 @@ impl StateDir {
             .create(true)
             .truncate(false)
             .write(true)
-            .open(path.join("lock"))?;
+            .open(path.join(LOCK))?;
         match lock.try_lock() {
             Err(TryLockError::WouldBlock) => return Ok(None),
             Err(TryLockError::Error(error)) => return Err(error),
@@ -61,6 +63,17 @@ impl StateDir {
             _lock: lock,
         };
         Ok(Some((state_dir, recorded)))
+    }
+
+    /// Checks the permissions that [`StateDir::open`] needs, and changes nothing.
+    pub(crate) fn ensure_writable(path: &Path) -> io::Result<()> {
+        management::ensure_writable(path)?;
+        for file in [LOCK, JOURNAL].map(|name| path.join(name)) {
+            if file.exists() {
+                access(file, Access::WRITE_OK)?;
+            }
+        }
+        Ok(())
     }
 
     /// Reads a journal, also while another process writes it.

@@ -3,10 +3,12 @@
 mod description;
 mod json;
 mod line_format;
+mod mismatch;
 mod moment;
 mod partitions;
 mod position;
 pub(crate) mod records;
+mod repeated_hour;
 mod spans;
 mod stamp;
 
@@ -23,11 +25,14 @@ use crate::container;
 pub(crate) use description::{Description, Descriptions};
 use json::JsonTime;
 pub(crate) use line_format::LineFormat;
+use mismatch::Mismatch;
 pub(crate) use moment::TimeArg;
 use position::Position;
 use records::is_of_trace;
+use repeated_hour::RepeatedHour;
 pub(crate) use spans::whole_seconds;
-use stamp::{Context, Format, Stamp, from_epoch, latest, stamps};
+pub(crate) use stamp::abbreviation_error;
+use stamp::{Context, Format, Stamp, Twice, from_epoch, latest, stamps};
 
 /// Number of bytes at the start of a line that are searched for a timestamp of any format.
 const TIMESTAMP_AT_MAX: usize = 1024;
@@ -68,17 +73,42 @@ pub(crate) fn parse_zone(text: &str) -> anyhow::Result<TimeZone> {
     zone.map_err(|_| anyhow!("expected a time zone such as Europe/Berlin, UTC or +05:30"))
 }
 
+/// The name of a zone for a message.
+pub(crate) fn zone_name(zone: &TimeZone) -> String {
+    // A machine may have no zone, or an unknown one.
+    if zone.is_unknown() || zone.iana_name() == Some("Etc/UTC") {
+        return "UTC".to_owned();
+    }
+    match (zone.iana_name(), zone.to_fixed_offset()) {
+        (Some(name), _) => name.to_owned(),
+        (None, Ok(offset)) => offset.to_string(),
+        (None, Err(_)) => "local time of this machine".to_owned(),
+    }
+}
+
 /// Reads the times of lines, one after the other.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each one is an independent fact"
+)]
 pub(crate) struct LineTimes {
     format: TimeFormat,
     /// The time zone assumed for timestamps without one.
     zone: TimeZone,
+    /// Whether the user has given `zone` for this log.
+    is_zone_described: bool,
     /// Time of the last write to the file. No line in it is newer.
     written: Timestamp,
     /// Time of the last line that had one. Lines without a time belong to that line, as in a stack trace.
     last: Option<Timestamp>,
-    /// Where the timestamp of that line was.
+    /// The other instant that this line may have, at the end of summer time.
+    alternative: Option<Timestamp>,
+    /// Both meanings of the timestamp that was resolved last, if it has two.
+    twice: Option<Twice>,
+    repeated_hour: RepeatedHour,
+    mismatch: Mismatch,
+    /// Where the last timestamp was in its line.
     last_position: Position,
     /// The lines in which a date at an unusual position counts. Elsewhere it is a part of the message.
     inner_dates: InnerDates,
@@ -122,8 +152,13 @@ impl LineTimes {
         Self {
             format,
             zone,
+            is_zone_described: false,
             written: Timestamp::MAX,
             last: None,
+            alternative: None,
+            twice: None,
+            repeated_hour: RepeatedHour::default(),
+            mismatch: Mismatch::default(),
             last_position: Position::Usual,
             inner_dates: InnerDates::Anywhere,
             line_format: None,
@@ -141,6 +176,7 @@ impl LineTimes {
     ) -> Self {
         let zone = description.zone.as_ref().unwrap_or(zone);
         Self {
+            is_zone_described: description.zone.is_some(),
             line_format: description.format.clone(),
             ..Self::new(format, zone.clone())
         }
@@ -187,8 +223,29 @@ impl LineTimes {
             line.clear();
         }
         // Lines at the beginning of a file, such as a banner, belong to the first line with a time.
-        self.last = self.last.or(first_time);
+        if self.last.is_none() {
+            self.last = first_time;
+            self.alternative = first_time
+                .zip(lookahead.twice)
+                .map(|(time, twice)| twice.other_than(time));
+        }
         Ok(first_time.is_some() || continues_record)
+    }
+
+    /// Whether the clocks of the log's zone show this time twice.
+    pub(crate) fn is_repeated(&self, time: Timestamp) -> bool {
+        Twice::at(time, &self.zone).is_some()
+    }
+
+    /// Searches the part that has just begun for the step back at the end of summer time.
+    ///
+    /// # Errors
+    /// The content cannot be read.
+    pub(crate) fn look_ahead(&mut self, content: impl Read) -> io::Result<()> {
+        let mut ahead = self.clone();
+        ahead.span(content, self.written)?;
+        self.repeated_hour.learn_from(ahead.repeated_hour);
+        Ok(())
     }
 
     /// The earliest and the latest time in content that was `written` at this time at the latest. `None` if no line
@@ -221,6 +278,21 @@ impl LineTimes {
         self.last
     }
 
+    /// The other instant that the last line may have.
+    pub(crate) fn alternative(&self) -> Option<Timestamp> {
+        self.alternative
+    }
+
+    /// Whether later lines have left the instant of a line of the repeated hour uncertain.
+    pub(crate) fn has_uncertain_order(&self) -> bool {
+        self.repeated_hour.has_doubt()
+    }
+
+    /// Whether the log's `time-format` has stopped matching.
+    pub(crate) fn has_mismatch(&self) -> bool {
+        self.mismatch.is_likely()
+    }
+
     /// Whether a timestamp of the file had no time zone.
     pub(crate) fn lacks_zone(&self) -> bool {
         self.lacks_zone
@@ -232,12 +304,26 @@ impl LineTimes {
 
     /// Returns when a line was written; `None` if neither this line nor an earlier one has a time.
     pub(crate) fn of(&mut self, line: &[u8]) -> Option<Timestamp> {
-        self.last = self.own_time(line).or(self.last);
+        let own_time = self.own_time(line);
+        if self.line_format.is_some() && self.format == TimeFormat::Auto {
+            self.mismatch.add(line, own_time.is_some());
+        }
+        if let Some(guess) = own_time {
+            let certain = self
+                .twice
+                .and_then(|it| self.repeated_hour.judge(it, self.written));
+            self.last = certain.or(own_time);
+            self.alternative = self
+                .twice
+                .filter(|_| certain.is_none())
+                .map(|it| it.other_than(guess));
+        }
         self.last
     }
 
     /// Returns the time in the line itself, without falling back to earlier lines.
     fn own_time(&mut self, line: &[u8]) -> Option<Timestamp> {
+        self.twice = None;
         // In a line of a container runtime, all dates but the runtime's own are a part of the message.
         if let Some(time) = container::time(line) {
             return Some(time);
@@ -318,11 +404,14 @@ impl LineTimes {
 
     fn resolve(&mut self, stamp: &Stamp) -> Option<Timestamp> {
         self.lacks_zone |= !stamp.has_zone();
-        stamp.resolve(&Context {
+        let time = stamp.resolve(&Context {
             zone: &self.zone,
+            is_zone_described: self.is_zone_described,
             latest: self.written,
             previous: self.last,
-        })
+        })?;
+        self.twice = stamp.twice(time, &self.zone);
+        Some(time)
     }
 }
 

@@ -9,7 +9,7 @@ use regex::bytes::{Regex, RegexBuilder};
 
 use crate::config::args::{CatArgs, TimeArgs};
 use crate::container::Output;
-use crate::times::{Descriptions, TimeFormat};
+use crate::times::{Descriptions, TimeArg, TimeFormat};
 
 /// Which lines are printed, and how.
 #[expect(
@@ -19,6 +19,10 @@ use crate::times::{Descriptions, TimeFormat};
 pub(super) struct Request<'a> {
     pub(super) since: Timestamp,
     pub(super) until: Timestamp,
+    /// `--since` and `--until` as they were typed.
+    typed: [Option<TimeArg>; 2],
+    /// When the command began.
+    now: Timestamp,
     /// The source of the times by which lines are selected; `None` if times are not needed.
     pub(super) times: Option<TimeFormat>,
     /// The time zone assumed for timestamps without one.
@@ -69,6 +73,8 @@ impl<'a> Request<'a> {
         let request = Self {
             since: since.map_or(Ok(Timestamp::MIN), |since| since.resolve(&now))?,
             until: until.map_or(Ok(Timestamp::MAX), |until| until.resolve(&now))?,
+            typed: [since.cloned(), until.cloned()],
+            now: now.timestamp(),
             times: (since.is_some() || until.is_some()).then_some(format),
             zone,
             is_zone_guessed,
@@ -122,6 +128,21 @@ impl<'a> Request<'a> {
             lines_after: args.after_context.or(args.context).unwrap_or_default(),
             ..request
         })
+    }
+
+    /// The flags that limit the window, each with its text and its instant.
+    pub(super) fn limits(&self) -> impl Iterator<Item = (&'static str, &TimeArg, Timestamp)> {
+        let limits = [("--since", self.since), ("--until", self.until)];
+        limits
+            .into_iter()
+            .zip(&self.typed)
+            .filter_map(|((flag, time), typed)| Some((flag, typed.as_ref()?, time)))
+    }
+
+    /// Whether a typed time would mean another instant in a log with this zone.
+    pub(super) fn differs_in(&self, zone: &TimeZone) -> bool {
+        self.limits()
+            .any(|(_, typed, time)| typed.in_log(zone, self.now).is_some_and(|it| it != time))
     }
 
     pub(super) fn contains(&self, time: Timestamp) -> bool {

@@ -16,11 +16,12 @@ use tailing::tail::{Now, Tail};
 use timestamps::{MonotonicMs, WallNs};
 
 use super::streams::{local_streams, require_one_of};
-use super::{missing_store_dir, print_note, read_journal};
+use super::{first_time, missing_store_dir, print_note, read_journal};
 use crate::clock::wall_time;
 use crate::config::Config;
 use crate::config::args::CommonArgs;
 use crate::disk::local::Local;
+use crate::journal::StateDir;
 
 /// Pause between two looks at compressed files, which are decompressed meanwhile.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -118,7 +119,14 @@ pub(super) async fn status(args: &CommonArgs, config: &Config) -> Result<bool> {
 #[must_use]
 pub(crate) fn check(config: &Config) -> ExitCode {
     for warning in &config.warnings {
-        print_note(&format!("{}: warning: {warning}", crate::IMAGE.name));
+        warn(warning);
+    }
+    if let Err(error) = StateDir::ensure_writable(&config.state) {
+        warn(format_args!(
+            "the journal cannot be written in {}: {error}; offsets will be recovered from the store on every start, \
+             unless `state` names a writable directory",
+            config.state.display()
+        ));
     }
 
     let disk = Local::new(config.logs.clone());
@@ -143,6 +151,17 @@ pub(crate) fn check(config: &Config) -> ExitCode {
     }
     let count = found.len();
     report += &format!("{count} files match; their lines are saved to {url}\n");
+    for found in &found {
+        let Ok(file) = disk.open(&found.path) else {
+            continue;
+        };
+        let path = found.path.display();
+        match first_time::describe(&config.descriptions, found, &file) {
+            Ok(Some(time)) => report += &format!("first timestamp: {path}: {time}\n"),
+            Ok(None) => {}
+            Err(error) => warn(format_args!("{path}: {error}")),
+        }
+    }
     if !skipped.is_empty() {
         report += &format!(
             "{} more files are skipped, because they are older than `ignore-older`\n",
@@ -173,4 +192,8 @@ pub(crate) fn check(config: &Config) -> ExitCode {
     // The exit code is valid even if the reader of the output has exited.
     let _ = io::stdout().write_all(report.as_bytes());
     ExitCode::SUCCESS
+}
+
+fn warn(warning: impl std::fmt::Display) {
+    print_note(&format!("{}: warning: {warning}", crate::IMAGE.name));
 }

@@ -289,6 +289,13 @@ impl Planner<'_> {
             }
             indexes.reverse();
         }
+        let mut end = objects.len();
+        for piece in self.section.pieces.iter().rev() {
+            if end > 0 && piece.is_last() && labels::ends_early(self.request, &piece.saved) {
+                is_kept[end - 1] = true;
+            }
+            end = end.saturating_sub(piece.saved.objects.len());
+        }
         Ok(objects
             .iter()
             .zip(is_kept)

@@ -71,7 +71,7 @@ impl LineFormat {
 
     /// The timestamp of a line that begins a record.
     pub(super) fn stamp(&self, line: &[u8]) -> Option<Stamp> {
-        stamp::read(&self.pattern.captures(line)?)
+        stamp::read(line, &self.pattern.captures(line)?)
     }
 }
 

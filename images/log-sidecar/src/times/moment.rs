@@ -2,10 +2,11 @@
 
 use anyhow::anyhow;
 use jiff::civil::{Date, Time};
+use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp, ToSpan, Zoned};
 use management::duration;
 
-use super::stamp::{Context, Stamp, from_epoch, stamps};
+use super::stamp::{Context, Stamp, Twice, from_epoch, stamps};
 
 /// A time as the user typed it. The zone is known later, when all options have been read.
 #[derive(Clone, Debug)]
@@ -46,6 +47,29 @@ impl TimeArg {
         }
     }
 
+    /// The instant that this text means in a log with this `zone`. `None` if no zone matters.
+    pub(crate) fn in_log(&self, zone: &TimeZone, now: Timestamp) -> Option<Timestamp> {
+        match self {
+            Self::Ago(_) | Self::Epoch(_) => None,
+            Self::Stamp(stamp) => stamp.resolve(&Context {
+                zone,
+                is_zone_described: true,
+                latest: now,
+                previous: None,
+            }),
+            _ => self.resolve(&now.to_zoned(zone.clone())).ok(),
+        }
+    }
+
+    /// Whether this moment, which was resolved to `time` in `zone`, has a second meaning at the end of summer time.
+    pub(crate) fn is_repeated(&self, time: Timestamp, zone: &TimeZone) -> bool {
+        match self {
+            Self::Stamp(stamp) => stamp.twice(time, zone).is_some(),
+            Self::Today(_) => Twice::at(time, zone).is_some(),
+            _ => false,
+        }
+    }
+
     /// Converts this moment to an instant, using the time and the zone of `now`.
     ///
     /// # Errors
@@ -62,6 +86,7 @@ impl TimeArg {
             Self::Stamp(stamp) => {
                 let context = Context {
                     zone,
+                    is_zone_described: false,
                     latest: now.timestamp(),
                     previous: None,
                 };

@@ -6,7 +6,7 @@
 use std::sync::LazyLock;
 
 use jiff::civil::{Date, DateTime, Time};
-use jiff::tz::{Offset, TimeZone};
+use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
 use regex::bytes::{Captures, Regex};
 
@@ -74,7 +74,7 @@ const MONTHS: [&[u8]; 12] = [
     b"Jan", b"Feb", b"Mar", b"Apr", b"May", b"Jun", b"Jul", b"Aug", b"Sep", b"Oct", b"Nov", b"Dec",
 ];
 
-/// Hours east of Greenwich of the abbreviations that mean the same everywhere. IST, BST and CST do not.
+/// Hours east of Greenwich of the abbreviations that have one usual meaning. IST, BST and CST have none.
 const ABBREVIATIONS: [(&[u8], i8); 24] = [
     (b"Z", 0),
     (b"z", 0),
@@ -121,6 +121,23 @@ pub(crate) struct Stamp {
     pub(super) minute_end: Option<usize>,
     pub(super) format: Format,
     time: Written,
+    /// The zone's abbreviation, or else the word after a time without a zone, which may be one.
+    abbreviation: Option<Abbreviation>,
+}
+
+/// Up to five capital letters, padded with spaces.
+#[derive(Clone, Copy, Debug)]
+struct Abbreviation([u8; 5]);
+
+/// A time that the clocks of its zone show twice, because they are set back.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Twice {
+    pub(super) first: Timestamp,
+    pub(super) second: Timestamp,
+    /// When the clocks are set back.
+    pub(super) change: Timestamp,
+    /// The instant that an abbreviation of the zone names.
+    pub(super) named: Option<Timestamp>,
 }
 
 /// The formats that `--times` can select.
@@ -150,6 +167,8 @@ enum Written {
 pub(super) struct Context<'c> {
     /// The time zone assumed for timestamps without one.
     pub(super) zone: &'c TimeZone,
+    /// Whether the user has given `zone` for this log, so that it decides what its abbreviations mean.
+    pub(super) is_zone_described: bool,
     /// Last write to the file, or the present time. The timestamp is not later.
     pub(super) latest: Timestamp,
     /// Time of the line before.
@@ -158,7 +177,9 @@ pub(super) struct Context<'c> {
 
 /// All timestamps in a text, in their order.
 pub(super) fn stamps(text: &[u8]) -> impl Iterator<Item = Stamp> {
-    STAMPS.captures_iter(text).filter_map(|found| read(&found))
+    STAMPS
+        .captures_iter(text)
+        .filter_map(|found| read(text, &found))
 }
 
 /// Reads seconds, milliseconds, microseconds or nanoseconds since the epoch. Only times after September
@@ -179,11 +200,33 @@ pub(super) fn latest(written: Timestamp) -> Timestamp {
     written.checked_add(AHEAD).unwrap_or(Timestamp::MAX)
 }
 
-pub(super) fn read(found: &Captures<'_>) -> Option<Stamp> {
+/// How much later a time near `time` seems if the abbreviation of `zone` is read with its usual meaning, as for labels.
+pub(crate) fn abbreviation_error(zone: &TimeZone, time: Timestamp) -> SignedDuration {
+    let info = zone.to_offset_info(time);
+    usual_offset(info.abbreviation().as_bytes()).map_or(SignedDuration::ZERO, |usual| {
+        info.offset().duration_since(usual)
+    })
+}
+
+fn usual_offset(name: &[u8]) -> Option<Offset> {
+    let (_, hours) = ABBREVIATIONS
+        .iter()
+        .find(|(abbreviation, _)| *abbreviation == name)?;
+    Some(Offset::constant(*hours))
+}
+
+pub(super) fn read(text: &[u8], found: &Captures<'_>) -> Option<Stamp> {
     let whole = found.get(0)?;
     let (format, time) = match found.name("epoch") {
         Some(_) => (Format::Other, Written::Instant(read_epoch(found)?)),
         None => read_clock(found)?,
+    };
+    let abbreviation = match (found.name("zone"), &time) {
+        (Some(name), _) => Abbreviation::at_start_of(name.as_bytes()),
+        (None, Written::Clock { zone: None, .. }) => {
+            Abbreviation::at_start_of(text[whole.end()..].trim_ascii_start())
+        }
+        _ => None,
     };
     Some(Stamp {
         start: whole.start(),
@@ -191,6 +234,7 @@ pub(super) fn read(found: &Captures<'_>) -> Option<Stamp> {
         minute_end: found.name("minute").map(|minute| minute.end()),
         format,
         time,
+        abbreviation,
     })
 }
 
@@ -253,10 +297,7 @@ fn read_zone(found: &Captures<'_>) -> Option<TimeZone> {
         return TimeZone::get(std::str::from_utf8(place.as_bytes()).ok()?).ok();
     }
     if let Some(name) = found.name("zone") {
-        let (_, hours) = ABBREVIATIONS
-            .iter()
-            .find(|(abbreviation, _)| *abbreviation == name.as_bytes())?;
-        return Some(TimeZone::fixed(Offset::constant(*hours)));
+        return usual_offset(name.as_bytes()).map(TimeZone::fixed);
     }
 
     let text = found.name("offset")?.as_bytes().trim_ascii_start();
@@ -315,6 +356,19 @@ impl Stamp {
         matches!(self.time, Written::Instant(_))
     }
 
+    /// Both meanings of this timestamp, if it has two. It was resolved to `time` with this `default_zone`.
+    pub(super) fn twice(&self, time: Timestamp, default_zone: &TimeZone) -> Option<Twice> {
+        let Written::Clock { zone, .. } = &self.time else {
+            return None;
+        };
+        let zone = zone.as_ref().unwrap_or(default_zone);
+        let mut twice = Twice::at(time, zone)?;
+        twice.named = self
+            .abbreviation
+            .and_then(|it| it.instant(zone.to_datetime(time), zone));
+        Some(twice)
+    }
+
     /// Converts the timestamp to an instant, taking a missing year or time zone from `context`.
     pub(super) fn resolve(&self, context: &Context<'_>) -> Option<Timestamp> {
         let (year, month, day, time, zone) = match &self.time {
@@ -330,7 +384,11 @@ impl Stamp {
         let zone = zone.unwrap_or(context.zone);
         let at = |year| {
             let clock = Date::new(year, month, day).ok()?.to_datetime(time);
-            instant(clock, zone, context.previous)
+            let own = self
+                .abbreviation
+                .filter(|_| context.is_zone_described && self.has_zone());
+            own.and_then(|it| it.instant(clock, context.zone))
+                .or_else(|| instant(clock, zone, context.previous))
         };
         if let Some(year) = year {
             return at(year);
@@ -345,11 +403,64 @@ impl Stamp {
     }
 }
 
+// === impl Abbreviation ===
+
+impl Abbreviation {
+    fn at_start_of(text: &[u8]) -> Option<Self> {
+        let word = text.split(|byte| !byte.is_ascii_uppercase()).next()?;
+        let mut letters = [b' '; 5];
+        letters.get_mut(..word.len())?.copy_from_slice(word);
+        Some(Self(letters))
+    }
+
+    /// The only instant at which `zone` has this clock time and this abbreviation.
+    fn instant(self, clock: DateTime, zone: &TimeZone) -> Option<Timestamp> {
+        let times = zone.to_ambiguous_timestamp(clock);
+        let is_named = |time: &Timestamp| {
+            zone.to_offset_info(*time).abbreviation().as_bytes() == self.0.trim_ascii_end()
+        };
+        let mut named = [times.earlier().ok()?, times.later().ok()?]
+            .into_iter()
+            .filter(is_named);
+        named
+            .next()
+            .filter(|first| named.all(|other| other == *first))
+    }
+}
+
+// === impl Twice ===
+
+impl Twice {
+    /// Returns `None` if the clocks of `zone` show `time` only once.
+    pub(super) fn at(time: Timestamp, zone: &TimeZone) -> Option<Self> {
+        let times = zone.to_ambiguous_timestamp(zone.to_datetime(time));
+        if !matches!(times.offset(), AmbiguousOffset::Fold { .. }) {
+            return None;
+        }
+        let first = times.earlier().ok()?;
+        Some(Self {
+            first,
+            second: times.later().ok()?,
+            change: zone.following(first).next()?.timestamp(),
+            named: None,
+        })
+    }
+
+    pub(super) fn other_than(&self, time: Timestamp) -> Timestamp {
+        if time == self.first {
+            self.second
+        } else {
+            self.first
+        }
+    }
+}
+
 /// Converts a wall-clock time in `zone` to an instant. When summer time ends, one hour occurs twice. A log does
 /// not go far back in time, so the second occurrence is used if the first is well before the `previous` line.
+/// That guess decides the keys of objects. A search relies on `repeated_hour` instead.
 fn instant(clock: DateTime, zone: &TimeZone, previous: Option<Timestamp>) -> Option<Timestamp> {
     let times = zone.to_ambiguous_timestamp(clock);
-    let is_repeated = matches!(times.offset(), jiff::tz::AmbiguousOffset::Fold { .. });
+    let is_repeated = matches!(times.offset(), AmbiguousOffset::Fold { .. });
     let first = times.compatible().ok()?;
     if is_repeated && previous.is_some_and(|previous| previous.duration_since(first) > DISORDER_MAX)
     {

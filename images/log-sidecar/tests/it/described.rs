@@ -1,5 +1,7 @@
 //! Generates records with known times, and compares each window with that truth.
 
+mod ambiguous;
+
 use std::fs;
 
 use jiff::{SignedDuration, Timestamp};

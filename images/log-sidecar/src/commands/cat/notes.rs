@@ -1,12 +1,11 @@
 //! Tells the user which lines could not be judged with certainty.
 
+use std::collections::BTreeMap;
 use std::path::Path;
-
-use jiff::tz::TimeZone;
 
 use crate::commands::print_note;
 use crate::commands::request::Request;
-use crate::times::TimeFormat;
+use crate::times::{TimeFormat, zone_name};
 
 /// How many files a note names.
 const NAMES_MAX: usize = 5;
@@ -19,6 +18,10 @@ pub(in crate::commands) struct Notes {
     pub(super) without_output: Files,
     pub(super) with_late_lines: Files,
     pub(super) with_doubtful_dates: Files,
+    pub(super) with_repeated_hour: Files,
+    pub(super) with_mismatch: Files,
+    /// By the name of their `zone`, in which the typed times would select other lines.
+    pub(super) with_other_zone: BTreeMap<String, Files>,
 }
 
 /// The number of files to which a note applies, and the first names.
@@ -31,7 +34,46 @@ pub(super) struct Files {
 // === impl Notes ===
 
 impl Notes {
+    fn print_ambiguous_times(&self, request: &Request<'_>) {
+        let used_zone = zone_name(&request.zone);
+        for (flag, typed, time) in request.limits() {
+            if typed.is_repeated(time, &request.zone) {
+                print_note(&format!(
+                    "the time of {flag} occurs twice at the end of summer time, and was read as {time}; add an offset \
+                     such as +01:00 to choose"
+                ));
+            }
+        }
+        for (zone, files) in &self.with_other_zone {
+            let limits: Vec<_> = request
+                .limits()
+                .map(|(flag, _, time)| format!("{flag} {time}"))
+                .collect();
+            print_note(&format!(
+                "{}: the log's zone is {zone}, but the typed times were read with the zone {used_zone}, as {}; for \
+                 times that are copied from this log, use `--zone {zone}` and no abbreviation",
+                files.listed(),
+                limits.join(" ")
+            ));
+        }
+        if !self.with_repeated_hour.is_empty() {
+            print_note(&format!(
+                "{}: some lines are of the hour that occurs twice at the end of summer time; they match both of their \
+                 possible times",
+                self.with_repeated_hour.listed()
+            ));
+        }
+        if !self.with_mismatch.is_empty() {
+            print_note(&format!(
+                "{}: `time-format` stopped matching, so later lines got the last matching timestamp; correct or \
+                 remove it, or use `--times upload`",
+                self.with_mismatch.listed()
+            ));
+        }
+    }
+
     pub(in crate::commands) fn print(&self, request: &Request<'_>) {
+        self.print_ambiguous_times(request);
         if !self.without_times.is_empty() {
             let files = self.without_times.listed();
             print_note(&match request.times {
@@ -73,14 +115,6 @@ impl Notes {
             ));
         }
     }
-}
-
-fn zone_name(zone: &TimeZone) -> &str {
-    // A machine may have no zone, or an unknown one.
-    if zone.is_unknown() || zone.iana_name() == Some("Etc/UTC") {
-        return "UTC";
-    }
-    zone.iana_name().unwrap_or("local time of this machine")
 }
 
 // === impl Files ===

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use memchr::memchr;
 use tailing::timeline::LogName;
 
@@ -16,7 +17,7 @@ use crate::commands::request::Request;
 use crate::commands::window::PlannedFile;
 use crate::container::{Entry, Output};
 use crate::owner::Owner;
-use crate::times::{LineTimes, TimeFormat};
+use crate::times::{LineTimes, TimeFormat, zone_name};
 
 /// Longest line that is joined from its parts. A longer line is printed as several, so that a line without an
 /// end does not fill the memory.
@@ -52,7 +53,11 @@ pub(in crate::commands) struct Printer<'a, W> {
 /// Properties of the current file that the user may need a note about.
 #[derive(Default)]
 struct FileFindings {
-    is_zone_described: bool,
+    described_zone: Option<TimeZone>,
+    /// Whether a line was selected by only one of its two possible instants.
+    has_uncertain_match: bool,
+    /// Whether a selected line had two possible instants when it was read.
+    has_uncertain_time: bool,
     has_parts_with_times: bool,
     has_parts_without_times: bool,
     /// Whether `--only` was given and some lines do not name their output.
@@ -99,7 +104,9 @@ impl<'a, W: Write> Printer<'a, W> {
         if findings.has_parts_without_times && (is_auto || !findings.has_parts_with_times) {
             notes.without_times.push(file);
         }
-        if self.times.as_ref().is_some_and(LineTimes::lacks_zone) && !findings.is_zone_described {
+        if self.times.as_ref().is_some_and(LineTimes::lacks_zone)
+            && findings.described_zone.is_none()
+        {
             notes.without_zone.push(file);
         }
         if self
@@ -109,7 +116,27 @@ impl<'a, W: Write> Printer<'a, W> {
         {
             notes.with_doubtful_dates.push(file);
         }
-        if findings.has_late_lines {
+        if let Some(zone) = &findings.described_zone
+            && self.request.differs_in(zone)
+        {
+            notes
+                .with_other_zone
+                .entry(zone_name(zone))
+                .or_default()
+                .push(file);
+        }
+        let may_be_missorted = self.request.is_sorted
+            && findings.has_uncertain_time
+            && self
+                .times
+                .as_ref()
+                .is_some_and(LineTimes::has_uncertain_order);
+        if findings.has_uncertain_match || may_be_missorted {
+            notes.with_repeated_hour.push(file);
+        }
+        if self.times.as_ref().is_some_and(LineTimes::has_mismatch) {
+            notes.with_mismatch.push(file);
+        } else if findings.has_late_lines {
             notes.with_late_lines.push(file);
         }
         if findings.has_lines_without_output {
@@ -144,7 +171,7 @@ impl<'a, W: Write> Printer<'a, W> {
             .line_times()
             .map(|format| LineTimes::described(format, &self.request.zone, description));
         self.findings = FileFindings {
-            is_zone_described: description.zone.is_some(),
+            described_zone: description.zone.clone(),
             ..FileFindings::default()
         };
         Ok(())
@@ -182,6 +209,14 @@ impl<'a, W: Write> Printer<'a, W> {
             return Ok(());
         };
         let has_times = times.begin_part(part.content()?, part.written())?;
+        // Only such a limit can lie between the two instants of a line, which makes a second pass worth its time.
+        if self
+            .request
+            .limits()
+            .any(|(_, _, limit)| times.is_repeated(limit))
+        {
+            times.look_ahead(part.content()?)?;
+        }
         let is_auto = self.request.times == Some(TimeFormat::Auto);
         let is_judged_by_upload = !has_times && is_auto;
         let is_uploaded_in_time = self.request.contains(self.uploaded);
@@ -210,11 +245,18 @@ impl<'a, W: Write> Printer<'a, W> {
     /// Takes a line with its line break.
     fn line(&mut self, line: &[u8]) -> io::Result<()> {
         let is_in_time = self.is_in_time(line);
-        let time = self
+        let mut time = self
             .times
             .as_ref()
             .and_then(LineTimes::last)
             .unwrap_or(self.uploaded);
+        if !self.request.contains(time) {
+            time = self
+                .times
+                .as_ref()
+                .and_then(LineTimes::alternative)
+                .unwrap_or(time);
+        }
         self.findings.has_late_lines |= self.is_uploaded_in_time && !is_in_time;
         let entry = self.request.is_message.then(|| Entry::parse(line));
         let Some(entry) = entry.flatten() else {
@@ -254,7 +296,14 @@ impl<'a, W: Write> Printer<'a, W> {
         }
         // Lines before the first timestamp are older than all others.
         let time = times.of(line).unwrap_or(Timestamp::MIN);
-        self.request.contains(time)
+        let matches = self.request.contains(time);
+        let Some(alternative) = times.alternative() else {
+            return matches;
+        };
+        let other_matches = self.request.contains(alternative);
+        self.findings.has_uncertain_match |= matches != other_matches;
+        self.findings.has_uncertain_time |= matches || other_matches;
+        matches || other_matches
     }
 
     fn end_messages(&mut self) -> io::Result<()> {

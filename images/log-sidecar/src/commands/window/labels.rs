@@ -8,10 +8,10 @@ use tailing::archive::{Object, REQUESTS, Saved};
 use tailing::store::Reader;
 use tailing::timeline::{FormatId, Span, SpanReaders, Timeline, WallSeconds};
 
-use super::{ZONE_DIFFERENCE_MAX, shifted};
+use super::{CLOCK_SKEW_MAX, ZONE_DIFFERENCE_MAX, shifted};
 use crate::commands::request::Request;
 use crate::commands::walk::Need;
-use crate::times::whole_seconds;
+use crate::times::{abbreviation_error, whole_seconds};
 
 /// Dividing fewer objects takes about as many requests as downloading them.
 const DIVIDED_OBJECTS_MIN: usize = 3;
@@ -32,8 +32,9 @@ pub(super) enum Times {
 /// The window as the labels of one log would record it.
 struct Window {
     format: Option<FormatId>,
-    /// For timestamps with a zone, and for those without one, which were read as UTC.
-    ranges: [RangeInclusive<WallSeconds>; 2],
+    /// For timestamps with a zone, for those with an abbreviation of the log's zone, which had its usual meaning,
+    /// and for those without a zone, which were read as UTC.
+    ranges: [RangeInclusive<WallSeconds>; 3],
 }
 
 /// Consecutive objects, with the timelines before the first and after the last one.
@@ -82,6 +83,17 @@ pub(super) fn timeline(request: &Request<'_>, saved: &Saved) -> Option<Timeline>
         .of(request.descriptions.format((&saved.seal.origin).into()))
 }
 
+/// Whether a log with a `time-format` was written to in or after the window, although its timestamps end earlier. Its
+/// last object then shows whether the format has stopped matching.
+pub(super) fn ends_early(request: &Request<'_>, saved: &Saved) -> bool {
+    let window = Window::new(request, saved);
+    let written_at: WallSeconds = saved.seal.modified_at.convert();
+    let span = timeline(request, saved).and_then(|it| it.since(&Timeline::default()));
+    window.format.is_some()
+        && written_at >= whole_seconds(shifted(request.since, -CLOCK_SKEW_MAX))
+        && span.is_some_and(|span| window.ranges.iter().any(|it| span.latest < *it.end()))
+}
+
 /// What the seal of a generation proves about its records in the window.
 pub(super) fn need(request: &Request<'_>, saved: &Saved) -> Need {
     let whole = Run {
@@ -90,6 +102,7 @@ pub(super) fn need(request: &Request<'_>, saved: &Saved) -> Need {
         after: timeline(request, saved),
     };
     match whole.verdict(&Window::new(request, saved)) {
+        _ if ends_early(request, saved) => Need::Wanted,
         Some(Times::Outside) => Need::Outside,
         Some(Times::Absent)
             if saved.seal.origin.follows.is_none() || saved.seal.objects > RECORD_OBJECTS_MAX =>
@@ -105,12 +118,8 @@ pub(super) fn need(request: &Request<'_>, saved: &Saved) -> Need {
 impl Window {
     fn new(request: &Request<'_>, saved: &Saved) -> Self {
         let log = (&saved.seal.origin).into();
-        let zone = request
-            .descriptions
-            .of(log)
-            .zone
-            .as_ref()
-            .or(request.is_zone_named.then_some(&request.zone));
+        let described_zone = request.descriptions.of(log).zone.as_ref();
+        let zone = described_zone.or(request.is_zone_named.then_some(&request.zone));
         // The earliest and the latest time that a clock may show. Summer time may begin or end nearby.
         let clocks = |time: Timestamp| {
             let mut clocks = [-1, 1].map(|sign| {
@@ -123,11 +132,16 @@ impl Window {
             clocks.sort();
             clocks
         };
+        let misread = |time| {
+            let error = described_zone.map(|zone| abbreviation_error(zone, time));
+            whole_seconds(shifted(time, error.unwrap_or_default()))
+        };
         let Request { since, until, .. } = *request;
         Self {
             format: request.descriptions.format(log),
             ranges: [
                 whole_seconds(since)..=whole_seconds(until),
+                misread(since)..=misread(until),
                 clocks(since)[0]..=clocks(until)[1],
             ],
         }
@@ -153,7 +167,7 @@ impl Run {
         let ranges = if lacks_zone {
             &window.ranges[..]
         } else {
-            &window.ranges[..1]
+            &window.ranges[..2]
         };
         if ranges
             .iter()
