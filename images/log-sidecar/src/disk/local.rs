@@ -265,6 +265,11 @@ impl Disk for Local {
             // The file was deleted just now, or is a link without a target.
             Err(_) => false,
         });
+        if let Some(watch) = &self.writer_watch {
+            for file in found.iter().filter(|file| file.stat.links > 1) {
+                watch.note_linked(&file.path);
+            }
+        }
         (found, unread)
     }
 

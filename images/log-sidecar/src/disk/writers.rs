@@ -68,6 +68,13 @@ impl WriterWatch {
         }
     }
 
+    /// Notes that a search has found a file with several names. It is opened by only one, and the others may go.
+    pub(super) fn note_linked(&self, path: &Path) {
+        if let Some(openings) = &self.openings {
+            openings.lock().note_linked(path);
+        }
+    }
+
     /// The new files that have lost a name since the last call, and that this process has never opened.
     pub(super) fn take_departures(&self) -> Vec<Departure> {
         self.openings

@@ -406,3 +406,34 @@ fn an_archive_is_recognised_although_many_logs_began_after_its_original() {
     rig.drain();
     assert_saved(&store, &lines(0..200));
 }
+
+#[test]
+fn a_rotation_with_a_unix_time_is_found_in_the_stream_of_its_log() {
+    for is_compressed in [false, true] {
+        let rig = Rig::new("");
+        rig.configure("{app}.log*");
+        let config = fs::read_to_string(rig.config()).unwrap();
+        fs::write(
+            rig.config(),
+            config.replace("stream: web", "stream: '{app}'"),
+        )
+        .unwrap();
+        rig.write("web.log", &lines(0..50));
+        rig.drain();
+        rig.write("web.log", &lines(50..100));
+        fs::rename(
+            rig.logs().join("web.log"),
+            rig.logs().join("web-1767225600.log"),
+        )
+        .unwrap();
+        if is_compressed {
+            compress_all(&rig);
+        }
+        rig.write("web.log", &lines(100..150));
+
+        fs::remove_dir_all(rig.state()).unwrap();
+        rig.drain();
+        assert_same(&rig.text(), &lines(0..150), "in the stream");
+        assert_eq!(rig.text_by_prefix().len(), 1);
+    }
+}

@@ -29,7 +29,7 @@ use crate::journal::JournalState;
 use crate::object::Encoder;
 use crate::period::Timestamps;
 use crate::store::{Failure, Reader};
-use crate::tail::{HeldFile, Now, Tail};
+use crate::tail::{HeldFile, Now, Tail, numbered};
 use catalog::{Catalog, FileId};
 use comparison::Common;
 pub use content::same_content;
@@ -85,6 +85,12 @@ struct Recovery<'a, R> {
     recovered: Recovered,
 }
 
+/// A file with a number in its name, in the stream of the log at `original`; see [`numbered`].
+struct Alias {
+    found: Found,
+    original: PathBuf,
+}
+
 type HeldFiles<'a, D> = BTreeMap<Inode, &'a HeldFile<<D as Disk>::File>>;
 
 /// How a file may be related to a generation.
@@ -137,15 +143,23 @@ pub async fn recover<'a, D: Disk>(
             let may_be_saved = known.is_journal_lost && found.stat.size > 0;
             recovery.add_stream(found, pod_prefix(found).filter(|_| may_be_saved));
         }
+        let aliases = aliases(disk, &files);
+        for Alias { found, .. } in &aliases {
+            recovery.add_stream(found, pod_prefix(found).filter(|_| known.is_journal_lost));
+        }
         recovery.list_latest().await?;
 
         files.retain(|found| found.stat.size > 0 && recovery.may_have_objects(found));
         recovery
             .find_all(disk, &held, &files, Relation::Own)
             .await?;
+        recovery.find_aliases(disk, &aliases, Relation::Own).await?;
         recovery.sort().await?;
         recovery
             .find_all(disk, &held, &files, Relation::Copy)
+            .await?;
+        recovery
+            .find_aliases(disk, &aliases, Relation::Copy)
             .await?;
         if files.is_empty() {
             break;
@@ -153,6 +167,17 @@ pub async fn recover<'a, D: Disk>(
     }
     recovery.read_sequences().await?;
     Ok(recovery.recovered)
+}
+
+fn aliases(disk: &impl Disk, files: &[Found]) -> Vec<Alias> {
+    let mut aliases = Vec::new();
+    for file in files.iter().filter(|it| it.stat.size > 0) {
+        for mut found in numbered::aliases(disk, file).filter(|it| disk.stat(&it.path).is_ok()) {
+            let original = std::mem::replace(&mut found.path, file.path.clone());
+            aliases.push(Alias { found, original });
+        }
+    }
+    aliases
 }
 
 fn file_id(found: &Found) -> FileId {
@@ -271,6 +296,51 @@ impl<R: Reader> Recovery<'_, R> {
         Ok(())
     }
 
+    /// Searches for the files that were not found in their own streams.
+    async fn find_aliases(
+        &mut self,
+        disk: &impl Disk,
+        aliases: &[Alias],
+        relation: Relation,
+    ) -> Result<(), Failure> {
+        let generations = &mut self.recovered.state.generations;
+        let mut found_inodes: BTreeSet<_> = generations.values().map(|it| it.inode).collect();
+        for Alias { found, original } in aliases {
+            let inode = found.stat.inode;
+            let Some(catalog) = self.catalogs.get_mut(&found.dir) else {
+                continue;
+            };
+            for file in &open(disk, found).unwrap_or_default() {
+                if found_inodes.contains(&inode) {
+                    break;
+                }
+                let mut search = Search {
+                    store: self.store,
+                    catalog,
+                    encoder: &mut self.encoder,
+                    timestamps: self.timestamps,
+                    existing_files: &self.existing_files,
+                    found,
+                    file,
+                    is_incomplete: false,
+                };
+                let is_proven = |common: &Common| {
+                    relation == Relation::Own && inode.born_at > WallNs::ZERO
+                        || common.end >= common.saved.seal.end
+                            && numbered::is_more_than_header(disk, original, file, common.end)
+                };
+                let common = search.run(relation).await?.filter(is_proven);
+                if let Some(generation) = common.and_then(|common| generation(found, file, common))
+                {
+                    generations.insert(generation.dir(), generation);
+                    found_inodes.insert(inode);
+                    self.decided_inodes.insert(inode);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Searches for the generation whose content a file has. Returns whether there is one.
     async fn find(
         &mut self,
@@ -306,10 +376,7 @@ impl<R: Reader> Recovery<'_, R> {
                 file,
                 is_incomplete: false,
             };
-            let common = match relation {
-                Relation::Own => search.as_original().await?,
-                Relation::Copy => search.as_copy().await?,
-            };
+            let common = search.run(relation).await?;
             let generation = common.and_then(|common| generation(found, file, common));
             // `ignore-older` must not skip a file that has objects, because they may lack its end.
             let has_objects = generation.is_some() || relation == Relation::Own;

@@ -33,6 +33,7 @@ mod log;
 mod lookup;
 mod names;
 mod neighbours;
+pub(crate) mod numbered;
 mod observe;
 mod opening;
 mod order;

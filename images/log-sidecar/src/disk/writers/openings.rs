@@ -74,7 +74,9 @@ struct Count {
     own: u32,
     /// Whether writers may have opened the file before the counting began. Their number is never known.
     is_incomplete: bool,
-    /// Whether this process has ever opened the file.
+    /// Whether any process has opened the file by this name. Only a link is created without that.
+    was_opened: bool,
+    /// Whether this process has ever opened the file, or has found it with several names.
     was_followed: bool,
     /// Whether any writer has closed the file.
     was_closed: bool,
@@ -126,6 +128,16 @@ impl OpenCounter {
         count.own += 1;
         count.open = count.open.max(count.own);
         Some(number)
+    }
+
+    pub(super) fn note_linked(&mut self, path: &Path) {
+        self.read_events();
+        if let Some(count) = self
+            .name(path)
+            .and_then(|name| self.counts.created.get_mut(&name))
+        {
+            count.was_followed = true;
+        }
     }
 
     fn name(&self, path: &Path) -> Option<Name> {
@@ -228,7 +240,7 @@ impl Counts {
             let renamed = self
                 .renamed
                 .take_if(|(cookie, _)| *cookie == event.cookie());
-            if renamed.is_some_and(|(_, count)| !count.was_followed)
+            if renamed.is_some_and(|(_, count)| count.may_be_missed())
                 && let Some((_, to)) = self.departures.last_mut()
             {
                 to.get_or_insert_with(|| key.clone());
@@ -247,7 +259,7 @@ impl Counts {
     /// Records that a new file has lost this name.
     fn remove(&mut self, name: Name) -> Option<Count> {
         let count = self.created.remove(&name)?;
-        if !count.was_followed && self.departures.len() < NAMES_MAX {
+        if count.may_be_missed() && self.departures.len() < NAMES_MAX {
             self.departures.push((name, None));
         }
         Some(count)
@@ -293,8 +305,14 @@ impl Counts {
 // === impl Count ===
 
 impl Count {
+    /// Whether the loss of this name may take lines that this process has not seen.
+    fn may_be_missed(self) -> bool {
+        self.was_opened && !self.was_followed
+    }
+
     fn add(&mut self, flags: ReadFlags) {
         if flags.contains(ReadFlags::OPEN) {
+            self.was_opened = true;
             self.open = self.open.saturating_add(1);
         }
         if flags.contains(ReadFlags::CLOSE_WRITE) {

@@ -10,7 +10,7 @@ use super::catalog::{Catalog, FileId, SAMPLED_AT_ONCE, Sample};
 use super::comparison::{Common, Comparison};
 use super::content::{end_within, opening};
 use super::template::Hour;
-use super::{NUMBERED, OLDER_DIRS, file_id, same_content};
+use super::{NUMBERED, OLDER_DIRS, Relation, file_id, same_content};
 use crate::archive::GenerationKey;
 use crate::disk::{File, Found, Source, WINDOW_BYTES};
 use crate::generation::{escaped, unescaped};
@@ -52,9 +52,16 @@ struct Chain {
 }
 
 impl<R: Reader, F: File> Search<'_, '_, R, F> {
+    pub(super) async fn run(&mut self, relation: Relation) -> Result<Option<Common>, Failure> {
+        match relation {
+            Relation::Own => self.as_original().await,
+            Relation::Copy => self.as_copy().await,
+        }
+    }
+
     /// Searches among the generations whose ids name the file. If none matches, lists the directories that
     /// [`Search::as_copy`] needs.
-    pub(super) async fn as_original(&mut self) -> Result<Option<Common>, Failure> {
+    async fn as_original(&mut self) -> Result<Option<Common>, Failure> {
         let id = file_id(self.found);
         let born_at = self.found.stat.inode.born_at;
         let since = self.earliest_hour(born_at);
@@ -102,7 +109,7 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
     }
 
     /// Searches among the generations of which rotation may have made this copy.
-    pub(super) async fn as_copy(&mut self) -> Result<Option<Common>, Failure> {
+    async fn as_copy(&mut self) -> Result<Option<Common>, Failure> {
         let likely = self.originals();
         let earlier = self.earlier_originals(&likely);
         let mut may_repeat = false;

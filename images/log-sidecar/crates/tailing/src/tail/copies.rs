@@ -37,7 +37,11 @@ impl<D: Disk> Tail<D> {
     }
 
     /// Whether a file is so new that its original may be emptied or deleted in a moment.
-    fn awaits_rotation(&self, unidentified: &UnidentifiedFile<D::File>, now: Now) -> bool {
+    pub(super) fn awaits_rotation(
+        &self,
+        unidentified: &UnidentifiedFile<D::File>,
+        now: Now,
+    ) -> bool {
         let wait = match self.draining {
             Some(_) => super::STILL_AFTER,
             None => ROTATION_TIMEOUT,

@@ -15,6 +15,7 @@ use super::indexed::List;
 use super::log::{Followed, Log, State};
 use super::lookup::Key;
 use super::names::{file_name, numbered_original};
+use super::numbered::Originals;
 use super::opening::read_opening;
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Slot, Tail};
@@ -147,6 +148,7 @@ impl<D: Disk> Tail<D> {
         }
         match identity {
             Identity::New => {
+                self.prefer_unnumbered_name(&mut unidentified);
                 let searched_stat = unidentified.found.stat;
                 let slot = self.begin(unidentified.found, file, unidentified.sequence, now);
                 // Files that are found after this one are compared with its first lines.
@@ -216,18 +218,33 @@ impl<D: Disk> Tail<D> {
 
         let own_stream = Arc::clone(&unidentified.found.stream);
         let original_stream = self.stream_of_original(&unidentified.found, file);
-        match self.identify_in(&own_stream, unidentified, file, now) {
-            Identity::New if original_stream != own_stream => {
-                self.identify_in(&original_stream, unidentified, file, now)
+        let other_stream = Some(original_stream).filter(|it| *it != own_stream);
+        for stream in [own_stream].into_iter().chain(other_stream) {
+            let path = &unidentified.found.path;
+            let slots = self.related_logs(&stream, path, &stat, || read_opening(file, stat.size));
+            match self.identify_in(&stream, &slots, unidentified, file, now) {
+                Identity::New => {}
+                identity => return identity,
             }
-            identity => identity,
+        }
+        match self.unnumbered_originals(unidentified, file, now) {
+            Originals::None => Identity::New,
+            Originals::NotYetRotated => Identity::ProbablyNew,
+            Originals::Rotated(stream, slots) => self.identify_in(
+                &stream,
+                &slots.into_iter().collect(),
+                unidentified,
+                file,
+                now,
+            ),
         }
     }
 
-    /// Compares a file with the logs of one stream.
+    /// Compares a file with some logs of one stream.
     fn identify_in(
         &self,
         stream: &Arc<str>,
+        related_slots: &BTreeSet<Slot>,
         unidentified: &mut UnidentifiedFile<D::File>,
         file: &D::File,
         now: Now,
@@ -236,9 +253,7 @@ impl<D: Disk> Tail<D> {
         let mut is_comparing = false;
         let mut slot_with_same_head = None;
         let path = &unidentified.found.path;
-        let related_slots =
-            self.related_logs(stream, path, &stat, || read_opening(file, stat.size));
-        for slot in &related_slots {
+        for slot in related_slots {
             let Some(log) = self.logs.get(slot) else {
                 continue;
             };
@@ -283,7 +298,7 @@ impl<D: Disk> Tail<D> {
             return Identity::Unknown;
         }
 
-        match self.original_of(stream, unidentified, file, &related_slots, now) {
+        match self.original_of(stream, unidentified, file, related_slots, now) {
             Identity::CopyOf(original) => {
                 unidentified.copy_of = Some((original, stat.size));
                 return Identity::CopyOf(original);

@@ -12,7 +12,7 @@ use timestamps::WallNs;
 
 use super::indexed::{Entry, List};
 use super::log::{Log, State};
-use super::names::{archived_paths, dir_of, file_name};
+use super::names::{archived_paths, dir_of, file_name, unnumbered_paths};
 use super::opening::{OPENING_BYTES, Opening, hashed};
 use super::unidentified::UnidentifiedFile;
 use super::{Slot, Tail};
@@ -34,7 +34,7 @@ pub(super) enum Key<'k> {
     Opening(&'k str, u32),
     /// Number and time of birth of the file in which a log began.
     FirstFile(&'k str, u64, WallNs),
-    /// The last path of a log. Unidentified archives have the paths of their possible originals.
+    /// The last path of a log. Unidentified files have the paths of their possible originals.
     Path(&'k Path),
     /// The last path of a log that has lost its file.
     LostPath(&'k [u8]),
@@ -240,7 +240,11 @@ impl<F> UnidentifiedFile<F> {
         }
         if self.unsaved() > 0 {
             add(Key::Unsaved(stream));
-            for original in archived_paths(&self.found.path) {
+            let path = &self.found.path;
+            for original in archived_paths(path)
+                .into_iter()
+                .chain(unnumbered_paths(path))
+            {
                 add(Key::Path(&original));
             }
         }

@@ -43,6 +43,19 @@ pub fn unrotated_paths(path: &Path) -> Vec<PathBuf> {
     paths
 }
 
+/// The logs whose names `path` has with any number: `web.log` for `web-1767225600.log.gz`. The name proves nothing.
+pub(super) fn unnumbered_paths(path: &Path) -> Vec<PathBuf> {
+    let plain = without_compressed_extension(file_name(path)).unwrap_or(file_name(path));
+    let (stem, extension) = plain.split_at(memrchr(b'.', plain).unwrap_or(plain.len()));
+    let mut paths = Vec::new();
+    for shorter in numbered_original(stem) {
+        let name = [shorter, extension].concat();
+        let dirs = path.ancestors().skip(1).take(1 + ARCHIVE_DEPTH_MAX);
+        paths.extend(dirs.map(|dir| dir.join(OsStr::from_bytes(&name))));
+    }
+    paths
+}
+
 fn numbers(text: &[u8]) -> impl Iterator<Item = &str> {
     text.split(|byte| !byte.is_ascii_digit())
         .filter(|digits| !digits.is_empty())

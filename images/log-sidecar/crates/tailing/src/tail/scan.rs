@@ -69,6 +69,14 @@ impl<D: Disk> Tail<D> {
             // Files have their places in the order in which they were written, however long it takes to know
             // what is in them.
             let unidentified = self.unidentified_files.get(&found.stat.inode);
+            // A second name in another stream is considered when the log begins; see `numbered`.
+            if unidentified.is_some_and(|it| {
+                it.found.stream != found.stream
+                    && it.found.path != found.path
+                    && self.is_at(&it.found.path, found.stat.inode)
+            }) {
+                continue;
+            }
             let mut sequence = unidentified.and_then(|it| it.sequence);
             if sequence.is_none() && found.stat.size > 0 {
                 // A compressed copy takes a while to identify, and its original may be uploaded meanwhile.
