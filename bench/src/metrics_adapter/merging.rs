@@ -19,6 +19,16 @@ const SOURCES: usize = 5;
 const ROUNDS: usize = 3;
 const WARM_UP_SCRAPES: usize = 3;
 const SCRAPES: usize = 10;
+/// The default buckets of Prometheus' Go library.
+const BOUNDS: &str = "0.005 0.01 0.025 0.05 0.1 0.25 0.5 1 2.5 5 10 +Inf";
+/// The type and the number of label sets of each family in a group.
+const FAMILIES: [(&str, &str, usize); 4] = [
+    ("histogram", "duration_seconds", 43),
+    ("summary", "wait_seconds", 20),
+    ("counter", "requests_total", 200),
+    ("gauge", "load", 98),
+];
+const GROUP_SERIES: usize = 1_000;
 /// What Prometheus sends.
 const HEADERS: [(&str, &str); 2] = [
     ("Accept", "application/openmetrics-text;version=1.0.0"),
@@ -26,7 +36,8 @@ const HEADERS: [(&str, &str); 2] = [
 ];
 
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
-    report.note("For merging, five sources serve counters with three labels. metrics-adapter reads them, and writes \
+    report.note("For merging, five sources serve series with three unsorted labels: 60 % in histograms, 10 % in \
+         summaries, 20 % counters and 10 % gauges. metrics-adapter reads them, and writes \
          compressed OpenMetrics. Prometheus reads and stores them.");
     let mut programs = [
         bench.images().remove(0),
@@ -43,7 +54,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
             "ms",
         );
         report.record(
-            cpu.ratio_goal(PROMETHEUS, has_goal.then_some(0.5)),
+            cpu.ratio_goal(PROMETHEUS, has_goal.then_some(0.4)),
             &results,
             "cpu",
         );
@@ -58,20 +69,46 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
 
 fn page(series: usize) -> Result<String> {
     let mut page = String::new();
-    for number in 0..series {
-        let name = format!("shop_requests_{}_total", number / 100);
-        if number % 100 == 0 {
-            writeln!(page, "# HELP {name} Requests\n# TYPE {name} counter")?;
+    let mut number = 0;
+    for group in 0..series / GROUP_SERIES {
+        for (kind, ending, count) in FAMILIES {
+            let name = format!("shop_part{group}_{ending}");
+            writeln!(page, "# HELP {name} Requests\n# TYPE {name} {kind}")?;
+            for _ in 0..count {
+                number += 1;
+                write_series(&mut page, kind, &name, number)?;
+            }
         }
-        writeln!(
-            page,
-            "{name}{{code=\"20{}\",method=\"GET\",path=\"/items/{}\"}} {}",
-            number % 4,
-            number / 4,
-            number * 37
-        )?;
     }
     Ok(page)
+}
+
+/// Writes the lines of one label set.
+fn write_series(page: &mut String, kind: &str, name: &str, number: usize) -> std::fmt::Result {
+    let labels = format!(
+        "method=\"GET\",path=\"/items/{}\",code=\"20{}\"",
+        number / 4,
+        number % 4
+    );
+    let fraction = number as f64 / 997.0;
+    match kind {
+        "counter" => return writeln!(page, "{name}{{{labels}}} {}", number * 37),
+        "gauge" => return writeln!(page, "{name}{{{labels}}} {fraction}"),
+        "summary" => {
+            for quantile in [0.5, 0.9, 0.99] {
+                let value = fraction * quantile;
+                writeln!(page, "{name}{{{labels},quantile=\"{quantile}\"}} {value}")?;
+            }
+        }
+        _ => {
+            for (index, bound) in BOUNDS.split(' ').enumerate() {
+                let count = number * (index + 1);
+                writeln!(page, "{name}_bucket{{{labels},le=\"{bound}\"}} {count}")?;
+            }
+        }
+    }
+    writeln!(page, "{name}_sum{{{labels}}} {}", fraction * 12.0)?;
+    writeln!(page, "{name}_count{{{labels}}} {}", number * 12)
 }
 
 fn measure(bench: &Bench, program: &Program, series: usize, figures: &mut Figures) -> Result<()> {

@@ -1,21 +1,26 @@
 //! Keeps the pages of Prometheus inputs within the container's memory limit, by evicting the largest one.
 //!
 //! Each page lives in a [`Slot`], from its first byte until the last response has used it. Its memory is estimated and
-//! not measured, because the allocator keeps freed memory, which would evict pages long after a peak.
+//! not measured, because the allocator keeps freed memory, which would evict pages long after a peak. But a large
+//! response cannot reuse that memory, so it must fit beside the measured size of the process.
 //!
 //! Parsing and rendering borrow pages, so an eviction would free nothing meanwhile. All three need the [`Turn`].
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Weak};
+use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
 use exposition::source::Source;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 /// Memory of the idle process.
 const BASE_BYTES: usize = 4 << 20;
 /// Parsed and written, a usual page needs this many times its length.
 const GROWTH: usize = 3;
+/// How long a response waits for the memory of earlier ones. Their clients may have stopped reading.
+const SENDING_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The budget of this process.
 pub(crate) static BUDGET: LazyLock<Budget> = LazyLock::new(|| {
@@ -38,7 +43,7 @@ pub(crate) struct Budget {
     limit_bytes: Option<usize>,
     slots: Mutex<Vec<Weak<Slot>>>,
     other_inputs_bytes: AtomicUsize,
-    unsent_bytes: AtomicUsize,
+    unsent_bytes: watch::Sender<usize>,
     turn: tokio::sync::Mutex<()>,
     /// The number of evicted pages, and the input of the last one.
     evictions: Mutex<(u64, String)>,
@@ -64,10 +69,12 @@ pub(crate) struct Content {
     pub(crate) page: Arc<Source>,
     /// The length of the body, as far as it is known.
     pub(crate) length: usize,
-    /// The memory for the body while it is received or parsed.
+    /// The memory for the body while it is received or parsed, and then for its connection.
     pub(crate) body_bytes: usize,
     /// The memory for storing the parsed page and writing it once.
     pub(crate) page_bytes: usize,
+    /// The part of that memory for writing.
+    pub(crate) writing_bytes: usize,
 }
 
 /// A response, which counts until it is sent.
@@ -110,7 +117,7 @@ impl Budget {
     }
 
     pub(crate) fn count_until_sent(&'static self, body: Bytes) -> Bytes {
-        self.unsent_bytes.fetch_add(body.len(), Relaxed);
+        self.unsent_bytes.send_modify(|bytes| *bytes += body.len());
         Bytes::from_owner(Unsent(self, body))
     }
 
@@ -118,28 +125,42 @@ impl Budget {
         self.evictions.lock().clone()
     }
 
-    /// The largest page, if all pages need too much. Names break a tie, so that each scrape loses the same input.
+    /// The largest page, if all pages need too much.
     fn victim(&self) -> Option<Arc<Slot>> {
         let limit = self.limit_bytes?;
         let taken =
-            BASE_BYTES + self.other_inputs_bytes.load(Relaxed) + self.unsent_bytes.load(Relaxed);
+            BASE_BYTES + self.other_inputs_bytes.load(Relaxed) + *self.unsent_bytes.borrow();
         // A quarter is left for the allocator and for socket buffers. Small pages always have room.
         let room = (limit / 4 * 3).saturating_sub(taken).max(limit / 16);
 
         let slots: Vec<_> = self.slots.lock().iter().filter_map(Weak::upgrade).collect();
-        let needed: usize = slots
-            .iter()
-            .flat_map(|slot| slot.with(|it| it.body_bytes + it.page_bytes))
-            .sum();
-        if needed <= room {
-            return None;
-        }
-        let size = |slot: &Slot| slot.with(|it| it.page_bytes.max(it.length * GROWTH)).ok();
-        slots
-            .iter()
-            .max_by_key(|slot| (size(slot), &slot.input))
-            .cloned()
+        largest_beyond(room, &slots, |it| it.body_bytes + it.page_bytes)
     }
+}
+
+/// The largest page, unless all fit into `room`. Names break a tie, so that each scrape loses the same input.
+fn largest_beyond(
+    room: usize,
+    slots: &[Arc<Slot>],
+    bytes: fn(&mut Content) -> usize,
+) -> Option<Arc<Slot>> {
+    let needed: usize = slots.iter().flat_map(|slot| slot.with(bytes)).sum();
+    if needed <= room {
+        return None;
+    }
+    let size = |slot: &Slot| slot.with(|it| it.page_bytes.max(it.length * GROWTH)).ok();
+    slots
+        .iter()
+        .max_by_key(|slot| (size(slot), &slot.input))
+        .cloned()
+}
+
+/// The memory of this process that the kernel cannot reclaim.
+fn anonymous_bytes() -> Option<usize> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let (_, rest) = status.split_once("RssAnon:")?;
+    let kibibytes: usize = rest.split_whitespace().next()?.parse().ok()?;
+    Some(kibibytes << 10)
 }
 
 // === impl Turn ===
@@ -148,10 +169,42 @@ impl Turn<'_> {
     /// Evicts the largest pages until the others fit.
     pub(crate) fn make_room(&self) {
         while let Some(slot) = self.budget.victim() {
-            *slot.content.lock() = None;
-            let mut evictions = self.budget.evictions.lock();
-            *evictions = (evictions.0 + 1, slot.input.clone());
+            self.evict(&slot);
         }
+    }
+
+    /// Evicts the largest of these pages until a response with the others fits.
+    pub(crate) async fn make_room_for_response(&self, slots: &[Arc<Slot>], deadline: Instant) {
+        let Some(limit) = self.budget.limit_bytes else {
+            return;
+        };
+        let room = || {
+            (limit / 8 * 7)
+                .saturating_sub(anonymous_bytes().unwrap_or_default())
+                .max(limit / 64)
+        };
+        let victim = || {
+            self.budget
+                .victim()
+                .or_else(|| largest_beyond(room(), slots, |it| it.writing_bytes))
+        };
+        if victim().is_none() {
+            return;
+        }
+
+        let deadline = deadline.min(Instant::now() + SENDING_WAIT_MAX);
+        let mut unsent = self.budget.unsent_bytes.subscribe();
+        let _ =
+            tokio::time::timeout_at(deadline.into(), unsent.wait_for(|bytes| *bytes == 0)).await;
+        while let Some(slot) = victim() {
+            self.evict(&slot);
+        }
+    }
+
+    fn evict(&self, slot: &Slot) {
+        *slot.content.lock() = None;
+        let mut evictions = self.budget.evictions.lock();
+        *evictions = (evictions.0 + 1, slot.input.clone());
     }
 }
 
@@ -183,7 +236,8 @@ impl AsRef<[u8]> for Unsent {
 
 impl Drop for Unsent {
     fn drop(&mut self) {
-        self.0.unsent_bytes.fetch_sub(self.1.len(), Relaxed);
+        let length = std::mem::take(&mut self.1).len();
+        self.0.unsent_bytes.send_modify(|bytes| *bytes -= length);
     }
 }
 

@@ -23,6 +23,8 @@ const ACCEPT: &str = "application/openmetrics-text;version=1.0.0;escaping=allow-
     text/plain;version=1.0.0;escaping=allow-utf-8;q=0.6,text/plain;version=0.0.4;q=0.5,*/*;q=0.1";
 /// Bytes that are decompressed before other tasks have a turn.
 const SLICE_BYTES: u64 = 256 << 10;
+/// A connection keeps a read buffer of up to this size.
+const CONNECTION_BYTES_MAX: usize = 512 << 10;
 /// With this header, the process recognises its own requests under any address.
 const SENDER: &str = "x-metrics-adapter";
 static OWN_ID: LazyLock<String> =
@@ -161,6 +163,7 @@ impl Prometheus {
             yield_now().await;
         }
 
+        slot.with(|it| it.writing_bytes = reader.writing_bytes())?;
         let mut page = reader.finish();
         if self.config.kind.is_sidecar() {
             // The merged page has these series with their own label `input`, which the alerts need.
@@ -168,7 +171,7 @@ impl Prometheus {
         }
         Ok(slot.with(|it| {
             it.page = Arc::new(page);
-            it.body_bytes = 0;
+            it.body_bytes = it.length.min(CONNECTION_BYTES_MAX);
         })?)
     }
 

@@ -39,7 +39,7 @@ pub(super) struct Encoding {
     pub(super) gzip: bool,
     /// Whether the client reads quoted UTF-8 names.
     reads_quotes: bool,
-    /// Whether the client negotiates the escaping of names, which came with Prometheus 3.
+    /// Whether the client is Prometheus 3, or negotiates the escaping of names as that version does.
     is_prometheus_3: bool,
 }
 
@@ -60,11 +60,13 @@ impl Encoding {
             }
             accept.push_str(value.to_str().unwrap_or_default());
         }
+        let agent = headers.get(header::USER_AGENT);
         let gzip = takes_gzip(headers.get_all(header::ACCEPT_ENCODING).iter());
         Self {
             format: Format::negotiate(&accept),
             reads_quotes: accept.contains("escaping=allow-utf-8"),
-            is_prometheus_3: accept.contains("escaping="),
+            is_prometheus_3: accept.contains("escaping=")
+                || agent.is_some_and(|it| it.as_bytes().starts_with(b"Prometheus/3.")),
             gzip,
         }
     }
@@ -109,13 +111,14 @@ pub(super) async fn render(
         gather::scrape(live, deadlines).await.into_iter().unzip();
     // The limit on connections also limits how many requests wait here.
     let _permit = app.renders.acquire().await;
-    let _turn = if snapshots.iter().any(|snapshot| snapshot.page.is_some()) {
-        let turn = BUDGET.turn().await;
-        gather::reserve_memory(app, live);
-        turn.make_room();
-        Some(turn)
-    } else {
+    let slots: Vec<_> = snapshots.iter().filter_map(|it| it.page.clone()).collect();
+    let _turn = if slots.is_empty() {
         None
+    } else {
+        let turn = BUDGET.turn().await;
+        turn.make_room_for_response(&slots, deadlines.expires_at)
+            .await;
+        Some(turn)
     };
 
     // statsd_exporter never serves OpenMetrics, so its users' queries have `le="1"`.

@@ -15,7 +15,7 @@ fn near_the_limit_the_largest_source_fails_and_the_others_arrive() {
     needs::namespaces(&["--mount"]);
     let server = Server::start(|request| {
         let series: usize = request.path[1..].parse().unwrap();
-        let lines = (0..series).map(|id| format!("x{{id=\"{id:0200}\"}} 1\n"));
+        let lines = (0..series).map(|id| format!("x{{id=\"{id:01000}\"}} 1\n"));
         (200, lines.collect())
     });
     let mut adapter = command(&[
@@ -23,7 +23,7 @@ fn near_the_limit_the_largest_source_fails_and_the_others_arrive() {
         "--statsd-listen=127.0.0.1:0",
         "--scrape-timeout=1m",
     ]);
-    let sources = [("large", 8_000), ("medium", 6_000), ("small", 10)];
+    let sources = [("large", 11_000), ("medium", 5_000), ("small", 10)];
     for (name, series) in sources {
         adapter.arg(format!(
             "--prometheus={name}=http://{}/{series}",
@@ -31,7 +31,7 @@ fn near_the_limit_the_largest_source_fails_and_the_others_arrive() {
         ));
     }
 
-    for (limit, is_tight) in [("16777216", true), ("max", false)] {
+    for (limit, is_tight) in [("67108864", true), ("max", false)] {
         let adapter = Adapter::start(child::through(
             &["unshare", "--mount", "sh", "-c", WITH_LIMIT, limit],
             &adapter,

@@ -115,6 +115,10 @@ impl Page {
         pending.sources += 1;
         for (position, family) in source.families.iter().enumerate() {
             pending.omit(source, &family.name, family.omitted);
+            let mut has_part = [false; Part::Created as usize + 1];
+            for sample in &family.samples {
+                has_part[sample.part as usize] = true;
+            }
             for &part in family.r#type.parts() {
                 let column = Column {
                     source: Arc::clone(source),
@@ -122,7 +126,7 @@ impl Page {
                     position,
                     part,
                 };
-                if column.samples().next().is_some() {
+                if has_part[part as usize] {
                     pending
                         .columns
                         .entry(family.name_of(part).concat())
@@ -256,9 +260,7 @@ impl Page {
             let has_exemplars =
                 is_open_metrics && matches!(self.open.kind, Kind::Counter | Kind::Histogram);
             let lines = Lines::new(text, arranged.family, is_open_metrics, has_exemplars);
-            for sample in &samples {
-                lines.write(sample, &mut self.out);
-            }
+            lines.write(&samples, &mut self.out);
         }
         arranged.misfits + arranged.duplicates + (count - samples.len()) as u64
     }

@@ -1,10 +1,13 @@
 //! Sorts the lines of a page into families and series.
 
+mod shortcuts;
+
 use hashbrown::HashMap;
 use metrics_text::{Line, SyntaxError, unescape};
 
+use self::shortcuts::BoundedLine;
 use super::labels::{self, Added, Pair, Spelling};
-use super::plain_labels::{self, PlainPair, Series};
+use super::plain_labels::{PlainPair, Series};
 use super::{Details, Exemplar, Family, INPUT, Part, Sample, Source, Span, Texts, Type};
 
 /// OpenMetrics allows this many characters in the names and values of an exemplar.
@@ -13,7 +16,6 @@ const EXEMPLAR_CHARS_MAX: usize = 128;
 const FAMILIES_BEYOND_SERIES: usize = 10_000;
 /// The lines of a histogram or summary alternate between so many names.
 const RECENT_NAMES: usize = 4;
-const KNOWN_BOUNDS_MAX: usize = 1024;
 /// Memory of a family without its texts and samples, including the tables of the parser and of the merged page.
 const FAMILY_BYTES: usize = 500;
 /// Length of a usual line without its name and labels.
@@ -56,6 +58,8 @@ pub(super) struct Parser<'a> {
     recent: Vec<(&'a str, usize, Part)>,
     /// The last series of a histogram or summary, and its stored labels.
     series: Option<(Series<'a>, Span)>,
+    /// The last bucket or quantile since a header.
+    bounded_line: Option<BoundedLine<'a>>,
     bounds: HashMap<&'a str, (f64, Span)>,
     /// The name and the text of the last `# HELP`.
     last_help: (&'a str, &'a str),
@@ -88,6 +92,7 @@ impl<'a> Parser<'a> {
             misfits: HashMap::new(),
             recent: Vec::new(),
             series: None,
+            bounded_line: None,
             bounds: HashMap::new(),
             last_help: ("", ""),
             texts: Texts::default(),
@@ -135,6 +140,9 @@ impl<'a> Parser<'a> {
                 .saturating_sub(FAMILIES_BEYOND_SERIES)
                 >= self.options.series_max
             || self.texts.text.len() > i32::MAX as usize;
+        if !is_full && self.take_shortcut(line) {
+            return Ok(());
+        }
         match Line::parse(line)? {
             Line::Sample(_) if is_full => self.source.dropped += 1,
             Line::Sample(sample) => return self.sample(&sample),
@@ -166,6 +174,7 @@ impl<'a> Parser<'a> {
     /// The family to which a header belongs.
     fn declared(&mut self, name: &str) -> &mut Family {
         self.recent.clear();
+        self.bounded_line = None;
         let name = self.spelling.metric(name);
         let position = self
             .positions
@@ -318,16 +327,24 @@ impl<'a> Parser<'a> {
             Some(stored) => Ok(stored),
             None => self.store_labels(sample, r#type, part)?,
         };
-        let family = &mut self.source.families[position];
-        let (labels, (bound, written_bound)) = match stored {
-            Ok(stored) => stored,
+        match stored {
+            Ok(stored) => self.push_sample(position, part, stored, sample.value, details),
+            Err(Misfit::RepeatedLabel) => self.source.families[position].omitted += 1,
             Err(Misfit::Type) => return Ok(false),
-            Err(Misfit::RepeatedLabel) => {
-                family.omitted += 1;
-                return Ok(true);
-            }
-        };
+        }
+        Ok(true)
+    }
 
+    #[inline]
+    fn push_sample(
+        &mut self,
+        position: usize,
+        part: Part,
+        (labels, (bound, written_bound)): StoredLabels,
+        value: f64,
+        details: Option<Box<Details>>,
+    ) {
+        let family = &mut self.source.families[position];
         let line_bytes = family.name.len()
             + part.suffix().len()
             + labels.len()
@@ -347,7 +364,7 @@ impl<'a> Parser<'a> {
             written_bound,
             bound,
             part,
-            value: sample.value,
+            value,
             details,
         });
         // Most libraries write the sum before the count. After this swap, their families need no sorting.
@@ -357,47 +374,6 @@ impl<'a> Parser<'a> {
         {
             std::mem::swap(previous, last);
         }
-        Ok(true)
-    }
-
-    /// A faster [`Self::store_labels`] for usual labels that fit their type.
-    fn store_plain_labels(
-        &mut self,
-        text: &'a str,
-        r#type: Type,
-        part: Part,
-    ) -> Option<StoredLabels> {
-        let reserved = r#type.reserved_label();
-        let known = self
-            .series
-            .and_then(|(series, labels)| Some((labels, series.bound_in(text, reserved?)?)));
-        let (labels, bound) = match known {
-            Some(known) => known,
-            None => {
-                let (series, bound) = plain_labels::render(
-                    text,
-                    &self.added,
-                    reserved,
-                    &mut self.plain_pairs,
-                    &mut self.rendered,
-                )?;
-                let labels = self.texts.store(&self.rendered);
-                self.series = series.map(|series| (series, labels));
-                (labels, bound)
-            }
-        };
-        if part.bound_label().is_none() {
-            return bound.is_empty().then_some((labels, Default::default()));
-        }
-
-        if let Some(stored) = self.bounds.get(bound) {
-            return Some((labels, *stored));
-        }
-        let stored = (labels::parse_bound(bound)?, self.texts.store(bound));
-        if self.bounds.len() < KNOWN_BOUNDS_MAX {
-            self.bounds.insert(bound, stored);
-        }
-        Some((labels, stored))
     }
 
     fn store_labels(

@@ -14,6 +14,12 @@ pub(super) struct Series<'a> {
 }
 
 impl Series<'_> {
+    /// Where the bound begins in the labels.
+    pub(super) fn bound_offset(&self) -> usize {
+        let comma = usize::from(!self.before.is_empty());
+        self.before.len() + comma + self.bound_label.len() + "=\"".len()
+    }
+
     /// The text in the place of the bound, which is empty for a sum or count. `None` for the labels of another series.
     #[inline]
     pub(super) fn bound_in<'a>(&self, text: &'a str, bound_label: &str) -> Option<&'a str> {
@@ -84,7 +90,11 @@ pub(super) fn render<'a>(
     let is_repeated = |label: &Added| {
         Some(&*label.name) == bound_label || pairs.iter().any(|pair| pair.0 == label.name)
     };
-    if pairs.windows(2).any(|two| two[0].0 == two[1].0) || added.iter().any(is_repeated) {
+    if pairs
+        .windows(2)
+        .any(|two| two[0].0.bytes().eq(two[1].0.bytes()))
+        || added.iter().any(is_repeated)
+    {
         return None;
     }
 
@@ -107,9 +117,18 @@ pub(super) fn render<'a>(
 /// The first label, and the text after its comma.
 #[inline]
 fn first_pair(text: &str) -> Option<(PlainPair<'_>, &str)> {
+    const IS_IN_NAME: [bool; 256] = {
+        let mut table = [false; 256];
+        let mut byte = 0_u8;
+        while byte < 128 {
+            table[byte as usize] = byte.is_ascii_alphanumeric() || byte == b'_';
+            byte += 1;
+        }
+        table
+    };
     let length = text
         .bytes()
-        .position(|byte| !byte.is_ascii_alphanumeric() && byte != b'_')?;
+        .position(|byte| !IS_IN_NAME[usize::from(byte)])?;
     let (name, rest) = text.split_at(length);
     if name.bytes().next()?.is_ascii_digit() || name == "__name__" {
         return None;

@@ -93,6 +93,14 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// The part of [`Self::memory_bytes`] for writing.
+    pub fn writing_bytes(&self) -> usize {
+        self.with_quotes
+            .as_ref()
+            .unwrap_or(&self.parser)
+            .writing_bytes()
+    }
+
     /// Returns the page, after the last step.
     pub fn finish(self) -> Source {
         let source = self.parser.finish();

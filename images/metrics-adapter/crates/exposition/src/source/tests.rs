@@ -1,6 +1,6 @@
 mod random_pages;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
@@ -173,6 +173,18 @@ proptest! {
         failure_persistence: None,
         ..ProptestConfig::default()
     })]
+
+    #[test]
+    fn shortcuts_read_the_same_samples_as_the_general_parser(
+        lines in r##"(x(_bucket|_bucket|_sum)\{(z="(1|\} 2)",)?(le="(1|2|1\.0||no)",)?(a="1",?)?\} ([0-9]{1,17}|-1e3)(||| 5| # \{a="1"\} 2)\n){40}"##,
+    ) {
+        let page = format!("# TYPE x histogram\n{lines}");
+        // No shortcut accepts these spaces.
+        let spaced = page.replace("\nx", "\n x").replace('=', " =");
+        let [fast, general] = [page, spaced].map(|page| merge(Format::OpenMetrics, false, &[], &[&page]).0);
+        let [fast, general] = [&fast, &general].map(|text| BTreeSet::from_iter(text.lines()));
+        prop_assert_eq!(fast, general);
+    }
 
     #[test]
     fn any_sample_survives_a_round_trip(

@@ -28,25 +28,49 @@ impl<'a> Lines<'a> {
         }
     }
 
-    pub(super) fn write(&self, sample: &Sample, out: &mut Vec<u8>) {
+    pub(super) fn write(&self, samples: &[&Sample], out: &mut Vec<u8>) {
+        for similar in
+            samples.chunk_by(|one, other| one.labels == other.labels && one.part == other.part)
+        {
+            let start = out.len();
+            self.write_until_bound(similar[0], out);
+            let end = out.len();
+            self.write_from_bound(similar[0], out);
+            for sample in &similar[1..] {
+                out.extend_from_within(start..end);
+                self.write_from_bound(sample, out);
+            }
+        }
+    }
+
+    #[inline]
+    fn write_until_bound(&self, sample: &Sample, out: &mut Vec<u8>) {
         let [stem, suffix] = self.family.name_of(sample.part);
         if self.needs_quotes {
             push(out, ["{\"", &escape(stem), suffix, "\","]);
         } else {
-            push(out, [stem, suffix, "{"]);
+            push(out, [stem]);
+            out.extend(suffix.bytes());
+            out.push(b'{');
         }
         let labels = sample.labels.of(self.text);
         if !labels.is_empty() {
-            push(out, [labels, ","]);
+            push(out, [labels]);
+            out.push(b',');
         }
         if let Some(label) = sample.part.bound_label() {
-            push(
-                out,
-                [label, "=\"", sample.written_bound.of(self.text), "\""],
-            );
+            push(out, [label, "=\""]);
         }
         out.pop_if(|last| *last == b',');
-        push(out, ["} "]);
+    }
+
+    #[inline]
+    fn write_from_bound(&self, sample: &Sample, out: &mut Vec<u8>) {
+        if sample.part.bound_label().is_some() {
+            push(out, [sample.written_bound.of(self.text)]);
+            out.push(b'"');
+        }
+        out.extend_from_slice(b"} ");
         if number::is_whole(sample.value) {
             number::push_count(out, sample.value);
         } else {
