@@ -9,7 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use serde_json::Value;
-use testing::wait;
+use testing::{needs, wait};
 
 use self::prometheus::Prometheus;
 use self::system::System;
@@ -73,6 +73,12 @@ fn the_dashboard_has_a_row_for_each_image() -> Result<()> {
 
 #[test]
 fn a_real_prometheus_fills_the_dashboard_and_alerts_on_real_failures() -> Result<()> {
+    // `--pod-metrics` must not find the processes of other tests.
+    if !needs::is_in_own_network(
+        "monitoring::a_real_prometheus_fills_the_dashboard_and_alerts_on_real_failures",
+    ) {
+        return Ok(());
+    }
     let rules = read(RULES)?;
     let mut system = System::start()?;
     let prometheus = Prometheus::start(&shortened(&rules), system.targets())?;
@@ -146,6 +152,10 @@ fn a_real_prometheus_fills_the_dashboard_and_alerts_on_real_failures() -> Result
     system.start_second_group();
     expect(&system, "LeaderElectorSplitBrain", "of app have detected");
     expect(&system, "WorkqueueWorkerGetsNoWork", "in worker-0.");
+
+    system.kill("cache-0");
+    system.restart_adapter_with_pod_metrics();
+    expect(&system, "SidecarDown", "ambassador-proxy in mailer-0 ");
 
     fired.insert("ScatterGatherMergeFails");
     let alerts = values_after("- alert: ", &rules);

@@ -23,6 +23,8 @@ pub(super) struct System {
     proxy: SocketAddr,
     search: SocketAddr,
     statsd: SocketAddr,
+    /// The metrics port of metrics-adapter.
+    page: SocketAddr,
     queue: SocketAddr,
     /// The working directory of all programs.
     dir: TempDir,
@@ -40,6 +42,7 @@ impl System {
             proxy: free_address(),
             search: free_address(),
             statsd: free_address(),
+            page: free_address(),
             queue: free_address(),
             dir: tempfile::tempdir()?,
         };
@@ -131,7 +134,7 @@ impl System {
              - {{type: json, name: leaf, url: 'http://{leaf}/hits.json'}}\n"
         );
         self.write("inputs.yml", &inputs)?;
-        let page = free_address();
+        let page = self.page;
         let args = format!("--config inputs.yml --listen {page}");
         self.run("mailer", 0, "metrics-adapter", &args);
 
@@ -142,6 +145,12 @@ impl System {
             address: page,
         });
         Ok(())
+    }
+
+    pub(super) fn restart_adapter_with_pod_metrics(&mut self) {
+        self.kill("mailer-0");
+        let args = format!("--config inputs.yml --listen {} --pod-metrics", self.page);
+        self.run("mailer", 0, "metrics-adapter", &args);
     }
 
     /// Saves the logs in the directory `job` to the directory `JOB-store`, when they have this age.
