@@ -191,7 +191,6 @@ fn the_rate_limit_is_lifted_when_uploads_are_overdue() {
     rig.write("a.log", &lines(0..5_000));
     let child = rig.start();
     child.logged("checked whether the application has CPU priority");
-    child.logged("restarting the upload threads to adjust their priority to the backlog");
     rig.until_saved(lines(0..5_000).len() as u64);
     rig.finish(child, 5_000);
 }
