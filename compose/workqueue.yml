@@ -25,7 +25,8 @@ x-worker: &worker
     - "data:/data"
     - "./workqueue:/etc/workqueue:ro"
     - "./workqueue:/app:ro"
-  tmpfs: ["/tmp:uid=65532,gid=65532"]
+  # A tmpfs counts as memory. With a size, an oversized input is postponed instead of killing the worker.
+  tmpfs: ["/tmp:uid=65532,gid=65532,size=96m"]
   mem_limit: 128m
   cpus: 0.5
   depends_on:

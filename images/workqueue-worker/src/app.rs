@@ -474,6 +474,7 @@ fn machine(args: &Args, state: &Path) -> Result<Machine> {
         place,
         stages: Vec::new(),
         takes_items_ahead: false,
+        is_alone: false,
     })
 }
 
@@ -489,6 +490,8 @@ fn observe(handle: &Handle, broker: &Broker, state: &Path) {
     handle.set_error_charts(metrics::QUEUE_ERROR_CHARTS);
     let queue = broker.clone();
     handle.add_status(move |facts| status::describe_queue(&queue, facts));
+    let dir = state.to_owned();
+    handle.add_status(move |facts| status::describe_disk(&dir, facts));
 
     let queue = broker.clone();
     let state = state.to_owned();

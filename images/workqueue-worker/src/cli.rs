@@ -271,7 +271,7 @@ impl QueueCommand {
                 text.push_str(&format!(" outdated={}", stage.outdated));
             }
             if let Some(reason) = &stage.paused {
-                text.push_str(&format!(" paused: {reason}"));
+                text.push_str(&format!(" paused: {}", print::printable(reason)));
             }
             print::result(text)?;
         }
@@ -280,6 +280,7 @@ impl QueueCommand {
             if let Some(blockage) = stage.blockage() {
                 print::explain(&format!("stage {name} {blockage}; {}", queue::UNBLOCK));
             }
+            stage.postponements().for_each(|it| print::explain(&it));
             if stage.removed {
                 print::explain(&format!(
                     "stage {name} was removed from the pipeline; `cancel --stage {name}` discards its dead-lettered items"
@@ -301,6 +302,11 @@ impl QueueCommand {
         let mut choice = self.choice_with_stage(args).await?;
         if choice.ids.is_empty() {
             choice.state = Some(State::Dead);
+            for stage in self.client.ask(ask::Status).await?.stages {
+                if choice.stage.as_ref().is_none_or(|name| *name == stage.name) {
+                    stage.postponements().for_each(|it| print::explain(&it));
+                }
+            }
         }
         loop {
             let Page { items, next } = self.client.ask(ask::List(choice.clone())).await?;
@@ -310,7 +316,11 @@ impl QueueCommand {
                     continue;
                 }
                 let state = item.state.as_str();
-                print::result(format!("{} {} {state}", item.id, item.stage))?;
+                print::result(format!(
+                    "{} {} {state}",
+                    print::printable(&item.id),
+                    item.stage
+                ))?;
                 for attempt in &item.attempts {
                     // A stored log is printed in full below.
                     let log = if item.logs.is_empty() {
@@ -319,6 +329,7 @@ impl QueueCommand {
                         ""
                     };
                     let Failure { cause, took_ms, .. } = attempt;
+                    let cause = print::printable(cause);
                     print::result(format!("  {cause} after {took_ms} ms\n{log}"))?;
                 }
                 for key in &item.logs {
@@ -390,7 +401,7 @@ impl QueueCommand {
             mended,
         } = self.client.ask(ask::Check).await?;
         for problem in &problems {
-            print::note(problem);
+            print::explain(problem);
         }
         let mut result = json!({"items": items, "problems": problems});
         if mended > 0 {

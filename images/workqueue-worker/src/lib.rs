@@ -20,6 +20,7 @@ mod worker;
 
 mod client;
 mod clock;
+mod disk;
 mod display;
 mod exec;
 mod failure;

@@ -8,6 +8,7 @@
 
 pub(crate) mod attempt;
 mod backoff;
+mod full_disk;
 mod slots;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use management::duration::millis;
+use management::outcomes::{Outcomes, Setback};
 use management::{Handle, Load, NamedMutex};
 use parking_lot::Mutex;
 use queue::name::decoded_path;
@@ -61,6 +63,8 @@ const PROGRESS_CHARS_MAX: usize = 200;
 const PROGRESS_BYTES_MAX: u64 = 4096;
 /// After an error, the worker looks this often whether it may start further commands.
 const BACKOFF_STEP: Duration = Duration::from_millis(250);
+/// How often a paused worker tells the queue that it is still there.
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 /// After a command that is shorter than this, a worker may take items ahead. Beside longer commands, the wait for the
 /// disk does not matter.
 const SHORT_COMMAND: Duration = Duration::from_millis(50);
@@ -85,6 +89,8 @@ pub(crate) struct Machine {
     pub(crate) stages: Vec<StageName>,
     /// Whether the worker may have more items than slots. That is only right if no other worker could run them.
     pub(crate) takes_items_ahead: bool,
+    /// Whether the queue belongs to one call of `make` or `run --each`, and has no other worker.
+    pub(crate) is_alone: bool,
 }
 
 /// Content of `item.json` while an item waits for a slot. Such an item cannot be the cause of a crash.
@@ -114,6 +120,9 @@ struct IdleThread {
 pub(crate) struct Worker {
     /// Name that no other worker has, and that changes with each start.
     name: WorkerName,
+    host: String,
+    /// The recent successes and failures of commands.
+    pub(crate) attempts: Outcomes,
     source: Arc<dyn Source>,
     /// The latest pipeline. Running commands finish with the one with which they began.
     pipeline: NamedMutex<Arc<Pipeline>>,
@@ -135,6 +144,8 @@ pub(crate) struct Worker {
     has_short_commands: AtomicBool,
     /// Set for good after an error of the machine, because the threads for items ahead may have caused it.
     has_had_error: AtomicBool,
+    /// Set while the worker takes no items because its disk is full.
+    waits_for_space: AtomicBool,
     backoff: Mutex<Backoff>,
     /// Wakes the task that claims items, because a command has ended or a pause is over.
     changed: Notify,
@@ -204,6 +215,9 @@ impl Worker {
 
         let worker = Self {
             name: worker_name::unique(),
+            host: worker_name::host(),
+            attempts: Outcomes::default(),
+            waits_for_space: AtomicBool::new(false),
             source,
             pipeline: NamedMutex::new("pipeline", Arc::new(pipeline)),
             slots: Slots::new(machine.slots),
@@ -344,9 +358,13 @@ impl Worker {
     async fn claim_items(self: &Arc<Self>) {
         let mut wait = WAIT;
         loop {
+            self.extend_pause_while_disk_is_full();
             let slots = self.usable_slots();
             let Some(claim) = self.next_claim(self.items_max(slots), wait) else {
-                if slots < self.machine.slots {
+                let is_paused = slots == 0 || self.state.lock().is_paused;
+                if is_paused && !self.machine.is_alone {
+                    self.announce_pause().await;
+                } else if slots < self.machine.slots {
                     let _ = timeout(BACKOFF_STEP, self.changed.notified()).await;
                 } else {
                     self.changed.notified().await;
@@ -379,6 +397,17 @@ impl Worker {
                 Err(AskError::Ending) => sleep(RETRY).await,
             }
         }
+    }
+
+    /// Waits for a moment, during which a request for no items keeps this worker in the queue's list.
+    async fn announce_pause(&self) {
+        let claim = Claim {
+            // Otherwise the queue would respond at once after a reload.
+            version: String::new(),
+            ..self.claim(0, Resources::default(), 2 * ANNOUNCE_EVERY)
+        };
+        let _request = self.source.ask(ask::Claim(claim));
+        let _ = timeout(ANNOUNCE_EVERY, self.changed.notified()).await;
     }
 
     /// Uses another pipeline for all commands that start from now on.
@@ -469,6 +498,7 @@ impl Worker {
             },
             total,
             wait_ms: millis(wait),
+            host: Some(self.host.clone()),
         }
     }
 
@@ -598,11 +628,12 @@ impl Worker {
                 self.give_back(&work);
                 return Ok(());
             };
-            let report = self.run_item(&work, slot, attempt_dir);
+            let mut report = self.run_item(&work, slot, attempt_dir);
             // The files are removed first, because the queue may need the room on the disk.
             let cleared = attempt_dir.clear();
+            self.check_disk_after_cleanup(&mut report.outcome);
             let dir = attempt_dir.path();
-            next = self.report(&work.item, dir, report);
+            next = self.report(&work.item, dir, ask::Report(vec![report]));
             self.state.lock().unfinished -= 1;
             // After the report, no other thread can stop this item.
             if !work.stop.is_requested() {
@@ -680,7 +711,7 @@ impl Worker {
     }
 
     /// Runs the command of an item, and returns the report for the queue.
-    fn run_item(&self, work: &Work, slot: Slot<'_>, dir: &AttemptDir) -> ask::Report {
+    fn run_item(&self, work: &Work, slot: Slot<'_>, dir: &AttemptDir) -> Report {
         let item = &work.item;
         let stage = &work.pipeline[work.stage];
         let default_run = Run::default();
@@ -697,7 +728,7 @@ impl Worker {
 
         let process = self.take_process(work, slot.number);
         let started = Instant::now();
-        let finished = attempt.make(&work.stop, process, |process| {
+        let mut finished = attempt.make(&work.stop, process, |process| {
             self.has_short_commands
                 .store(started.elapsed() < SHORT_COMMAND, Relaxed);
             if let Some(process) = process {
@@ -705,6 +736,16 @@ impl Worker {
             }
             drop(slot);
         });
+        self.check_disk_after_command(&mut finished.outcome);
+        match &finished.outcome {
+            Outcome::Done(_) => self.attempts.succeed(),
+            Outcome::Failed(failure) => {
+                let remedy = "read the commands' output in this worker's log";
+                self.attempts
+                    .record(Setback::Failed, "an attempt failed", &failure.cause, remedy);
+            }
+            Outcome::Released => {}
+        }
         (self.watcher)(item, &finished);
         if finished.halts_worker.get() {
             self.pause();
@@ -722,7 +763,7 @@ impl Worker {
             log_key: finished.log_key,
             ..Report::new(item, outcome)
         };
-        ask::Report(vec![report.with_usage(item, finished.usage)])
+        report.with_usage(item, finished.usage)
     }
 
     /// The command that waits in a slot for an item of this stage. It is ended if it has loaded other `deps`.
@@ -828,6 +869,7 @@ impl Worker {
         for ((id, epoch), dir) in dirs {
             beats.push(Beat {
                 ephemeral: None,
+                has_read_inputs: false,
                 id,
                 epoch,
                 progress: read_progress(&dir.join("progress")).unwrap_or_default(),

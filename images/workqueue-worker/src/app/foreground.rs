@@ -154,6 +154,7 @@ impl Session {
 
         let mut machine = machine(&loaded.args, &self.state)?;
         // With one slot, users rely on the order of results.
+        machine.is_alone = true;
         machine.takes_items_ahead = machine.slots > 1 && job.allows_prefetch();
         let watching = Arc::clone(&job);
         let watcher = Box::new(move |item: &_, finished: &_| watching.ended(item, finished));

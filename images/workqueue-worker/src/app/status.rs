@@ -1,5 +1,6 @@
 //! Describes the queue with its stages and workers, for `ctl status`, `ctl config` and the page of the admin port.
 
+use std::path::Path;
 use std::time::Duration;
 
 use management::duration;
@@ -57,6 +58,7 @@ pub(super) fn describe_queue(broker: &Broker, facts: &mut Facts) {
             REPAIR_QUEUE,
         ),
     }
+    broker.attempts().report("attempts", facts);
     facts.count(LOST_TRANSACTIONS, statistics.lost_transactions);
     if statistics
         .full_at
@@ -65,6 +67,14 @@ pub(super) fn describe_queue(broker: &Broker, facts: &mut Facts) {
         let cause = "refused, because the memory of the Redis server is full";
         let remedy = "raise the server's `maxmemory`, or shorten `retention`";
         facts.report(Level::Trouble, "submissions", cause, remedy);
+    }
+}
+
+/// Reports that the disk with the queue's state directory is full.
+pub(super) fn describe_disk(state: &Path, facts: &mut Facts) {
+    if let Some(cause) = crate::disk::shortage(state) {
+        let remedy = "free or enlarge the volume of --state, shorten `retention`, or set `blobs` to an object store";
+        facts.report(Level::Trouble, "disk", &cause, remedy);
     }
 }
 
@@ -98,23 +108,28 @@ pub(super) fn describe_worker(worker: &Worker, facts: &mut Facts) {
     let running = worker.load().in_flight;
     let text = format!("{name}, {running} of {} slots in use", worker.slots());
     facts.note("this worker", &text);
+    worker.attempts.report("attempts of this worker", facts);
 }
 
 fn add_queue(status: &Status, list: &WorkerList, is_progressing: bool, facts: &mut Facts) {
     facts.set_subject(&status.pipeline);
     let can_start = |stage: &StageStatus| stage.paused.is_none() && stage.count(State::Ready) > 0;
-    let known = list.workers.len();
+    let known = list
+        .workers
+        .iter()
+        .filter(|it| !it.paused || !it.running.is_empty())
+        .count();
     if !list.complete {
         let text = format!("{known} known; further ones may exist");
         facts.note("workers", &text);
     } else if known == 0 && !is_progressing && status.stages.iter().any(can_start) {
         let remedy = "start a worker with `work --url`, or read the workers' own status";
-        facts.report(
-            Level::Trouble,
-            "workers",
-            "none, although items are ready",
-            remedy,
-        );
+        let cause = if list.workers.is_empty() {
+            "none, although items are ready"
+        } else {
+            "all paused, although items are ready"
+        };
+        facts.report(Level::Trouble, "workers", cause, remedy);
     } else {
         facts.note("workers", &known.to_string());
     }
@@ -127,6 +142,19 @@ fn add_queue(status: &Status, list: &WorkerList, is_progressing: bool, facts: &m
     let remedy = "read their errors with `logs`, then `requeue` or `cancel` them";
     facts.report(level, "dead-lettered items", &failed.to_string(), remedy);
     add_stalled_stages(&status.stages, facts);
+    if let Some(cause) = status
+        .stages
+        .iter()
+        .flat_map(StageStatus::postponements)
+        .next()
+    {
+        facts.report(
+            Level::Warning,
+            "postponed items",
+            &cause,
+            "remove the cause; the queue retries by itself",
+        );
+    }
 
     facts.add_table(worker_table(list));
     facts.add_table(stage_table(&status.stages));

@@ -48,6 +48,8 @@ pub(super) struct Tally {
     pub(super) unrouted: u64,
     /// Name of a submission to which more items may be added.
     open: Option<RunName>,
+    /// Whether an edit of the pipeline has cancelled a `reduce` of the first awaited submission.
+    lacks_reduce: bool,
 }
 
 impl QueueCommand {
@@ -97,11 +99,17 @@ impl QueueCommand {
                     // The exit code reports the failure in any case.
                     let _ = self.name_failed_items(awaited).await;
                 }
+                if tally.lacks_reduce {
+                    explain(
+                        "a `reduce` was cancelled, because the pipeline was changed and it would have lacked inputs; \
+                         submit the files again, as a new submission",
+                    );
+                }
                 self.print_tally(&tally)?;
                 if let Some(target) = target {
                     Self::notify(target, awaited, &tally).await;
                 }
-                return Ok(FINDING * u8::from(tally.items.dead > 0));
+                return Ok(FINDING * u8::from(tally.items.dead > 0 || tally.lacks_reduce));
             }
             if limit.is_some_and(|limit| started.elapsed() > limit) {
                 self.print_tally(&tally)?;
@@ -215,6 +223,7 @@ impl QueueCommand {
             tally.items.cancelled += run.cancelled;
             tally.items.left += run.left;
             tally.unrouted += run.unrouted;
+            tally.lacks_reduce |= run.reduce_cancelled && awaited.runs.first() == Some(name);
             if run.open {
                 tally.open = Some(name.clone());
             }
@@ -278,6 +287,7 @@ fn reasons(status: &Status, tally: &Tally, is_slow: bool) -> Vec<String> {
     let mut reasons = Vec::new();
     if tally.items.left > 0 {
         for stage in &status.stages {
+            reasons.extend(stage.postponements().take(1));
             let waiting = [State::Held, State::Delayed, State::Ready];
             let waiting: u64 = waiting.iter().map(|state| stage.count(*state)).sum();
             if let (Some(reason), true) = (&stage.paused, waiting > 0) {

@@ -24,3 +24,14 @@ pub(crate) fn own_file_system() -> String {
     let identity = format!("{:?} {:?}", system.nodename(), root.ok());
     format!("{:08x}", hash(&identity) >> 32)
 }
+
+/// The host name, without characters that an HTTP header cannot hold.
+pub(crate) fn host() -> String {
+    let system = rustix::system::uname();
+    system
+        .nodename()
+        .to_string_lossy()
+        .chars()
+        .filter(char::is_ascii_graphic)
+        .collect()
+}

@@ -15,6 +15,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use management::outcomes::Outcomes;
 use management::{Handle, NamedMutex};
 use parking_lot::Mutex;
 use queue::ask::Ask;
@@ -66,6 +67,7 @@ pub(crate) struct Statistics {
 struct Latest {
     service: watch::Sender<Service>,
     statistics: NamedMutex<Statistics>,
+    attempts: Outcomes,
     differences: Arc<Mutex<Differences>>,
     /// Number of transactions. Each one wakes the receivers.
     transactions: watch::Sender<u64>,
@@ -141,6 +143,7 @@ impl Broker {
             latest: Arc::new(Latest {
                 service: watch::Sender::new(Service::Here),
                 statistics: NamedMutex::new("queue figures", Statistics::default()),
+                attempts: Outcomes::default(),
                 differences: store.differences(),
                 transactions: watch::Sender::new(0),
                 is_paused: AtomicBool::new(false),
@@ -255,6 +258,11 @@ impl Broker {
         let differences = self.latest.differences.lock();
         statistics.differences = differences.all().map(str::to_owned).collect();
         statistics
+    }
+
+    /// The recent successes and failures of all workers.
+    pub(crate) fn attempts(&self) -> &Outcomes {
+        &self.latest.attempts
     }
 
     /// Returns a receiver that is woken by each transaction.

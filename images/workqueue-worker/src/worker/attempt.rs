@@ -24,7 +24,7 @@ use command_quoting::NameInProgram;
 use management::duration::{self, millis};
 use queue::name::{decoded_path, is_inside, numbered};
 use queue::pipeline::{self, ExitMeaning, Kind, Mode, Run, Spared, Stage};
-use queue::{Content, Failure, File, Item, ItemId, Outcome, Usage, Verdict};
+use queue::{Beat, Content, Failure, File, Item, ItemId, Outcome, Usage, Verdict, ask};
 use rustix::io::Errno;
 use serde_json::{Value, json};
 
@@ -34,12 +34,13 @@ pub(crate) use self::partial::remove_partial;
 pub(crate) use self::publish::same_content;
 pub(crate) use self::sync_group::{GROUP_SIZE, SyncGroups};
 use crate::clock;
+use crate::disk::DiskSpace;
 use crate::exec::memory::{MeasuredItem, MemoryMeter, MemoryNote};
 use crate::exec::persistent::Persistent;
 use crate::exec::push::push;
 use crate::exec::{Ended, ExecTarget, Exit, Log, NotStarted, Record, Spawn, Stop, Streams, Task};
 use crate::protocol::reply::Unavailable;
-use crate::protocol::source::{OutputTaken, Source};
+use crate::protocol::source::{OutputTaken, Source, is_held};
 
 const LOG_TARGET: &str = "workqueue_worker::attempt";
 /// File that describes the item of an attempt. After a crash it shows which attempt was interrupted.
@@ -69,6 +70,8 @@ const MACHINE_ERRORS: [Errno; 10] = [
     Errno::IO,
     Errno::CONNREFUSED,
 ];
+/// Those of these errors that may concern the files of one item only.
+const FILE_ERRORS: [Errno; 4] = [Errno::NOSPC, Errno::DQUOT, Errno::ROFS, Errno::ACCESS];
 
 /// An item, and all that its command needs.
 pub(crate) struct Attempt<'a> {
@@ -126,6 +129,16 @@ enum AttemptResult {
     Released,
     /// The worker cannot run commands, for this reason. The item goes back to the queue.
     WorkerError(String),
+    /// The worker cannot read or write a file. It pauses, and the item waits behind the others.
+    FileError(String),
+}
+
+/// Error: an input does not fit on the disk.
+#[derive(Debug, thiserror::Error)]
+#[error("the worker's disk has no room for {} ({bytes} bytes); give a worker more space in --state, or cancel the item", name.display())]
+struct NoRoom {
+    name: PathBuf,
+    bytes: u64,
 }
 
 /// Error: two collected files would have the same path.
@@ -192,6 +205,15 @@ impl Attempt<'_> {
                 worker_error = Some(error);
                 Outcome::Released
             }
+            AttemptResult::FileError(cause) => {
+                worker_error = Some(cause.clone());
+                Outcome::Failed(Failure {
+                    cause,
+                    verdict: Verdict::Postponed,
+                    took_ms: millis(took),
+                    ..Failure::default()
+                })
+            }
         };
         Finished {
             outcome,
@@ -217,6 +239,9 @@ impl Attempt<'_> {
         record: &mut Record,
     ) -> Result<Ended> {
         let (task, item) = self.prepare(process.is_some())?;
+        if !self.confirm_copies() {
+            return Ok(Ended::Stopped);
+        }
         if self.run.keep_log {
             record.log = Log::whole(fs::File::create(self.dir.path().join(LOG))?);
         }
@@ -253,6 +278,38 @@ impl Attempt<'_> {
                     .with_context(|| place.run_failure())
             }
         }
+    }
+
+    /// Whether the command reads a file in its own place, as that of `run --each` always does. A `join` or `reduce`
+    /// needs a directory with exactly its own inputs.
+    fn reads_in_place(&self) -> bool {
+        self.run.replace
+            && self.run.spares == Spared::Nothing
+            && self.item.files.len() == 1
+            && self.stage.kind == Kind::Run
+    }
+
+    /// Asks the queue whether the published files that were just copied were still those of this item.
+    fn confirm_copies(&self) -> bool {
+        let has_copies = self.run.spares == Spared::Nothing
+            && !self.reads_in_place()
+            && self
+                .item
+                .files
+                .iter()
+                .any(|file| matches!(file.content, Content::Path(_)));
+        if !has_copies {
+            return true;
+        }
+        let beat = ask::Beat(vec![Beat {
+            id: self.item.id.clone(),
+            epoch: self.item.epoch,
+            progress: String::new(),
+            publishes: Vec::new(),
+            ephemeral: None,
+            has_read_inputs: true,
+        }]);
+        is_held(self.item, self.source, &beat, self.source.ask(beat.clone()))
     }
 
     /// Saves the outputs of a command that has succeeded, or classifies its failure.
@@ -358,14 +415,9 @@ impl Attempt<'_> {
         let files = &self.item.files;
         let mut first_input = None;
         for (index, file) in files.iter().enumerate() {
-            // A join or `reduce` needs a directory with exactly its own inputs.
-            if self.run.replace
-                && self.run.spares == Spared::Nothing
-                && files.len() == 1
-                && self.stage.kind == Kind::Run
+            if self.reads_in_place()
                 && let Content::Path(original) = &file.content
             {
-                // The command reads the file in its own place, as that of `run --each` always does.
                 return Ok(self.original_path(&file, original));
             }
             let name = if files.len() == 1 {
@@ -408,6 +460,25 @@ impl Attempt<'_> {
     }
 
     fn write_input(&self, file: &File, path: &Path) -> Result<()> {
+        let no_room = || NoRoom {
+            name: decoded_path(&file.name),
+            bytes: file.size,
+        };
+        // A download that fills the disk would also fail the commands of the other slots.
+        if matches!(file.content, Content::Blob(_))
+            && DiskSpace::of(self.dir.path()).is_some_and(|disk| disk.free_bytes < file.size)
+        {
+            bail!(no_room());
+        }
+        match self.copy_input(file, path) {
+            Err(error) if has_errno(&error, &[Errno::NOSPC, Errno::DQUOT]) => {
+                Err(error.context(no_room()))
+            }
+            result => result,
+        }
+    }
+
+    fn copy_input(&self, file: &File, path: &Path) -> Result<()> {
         match &file.content {
             Content::Path(original) => {
                 let original = self.original_path(file, original);
@@ -543,6 +614,10 @@ fn judge_error(error: &anyhow::Error) -> AttemptResult {
     if error.is::<NameInProgram>() || error.is::<NameTaken>() {
         // Another attempt would have the same name.
         AttemptResult::Failed(text, Verdict::Dead)
+    } else if error.is::<NoRoom>() {
+        AttemptResult::Failed(text, Verdict::Postponed)
+    } else if has_errno(error, &FILE_ERRORS) {
+        AttemptResult::FileError(text)
     } else if is_of_machine(error) {
         // Another machine may do better.
         AttemptResult::WorkerError(text)
@@ -553,7 +628,9 @@ fn judge_error(error: &anyhow::Error) -> AttemptResult {
 
 fn judge_output_error(error: &anyhow::Error) -> AttemptResult {
     let text = format!("{error:#}");
-    if is_of_machine(error) {
+    if has_errno(error, &FILE_ERRORS) {
+        AttemptResult::FileError(text)
+    } else if is_of_machine(error) {
         AttemptResult::WorkerError(text)
     } else if error.is::<OutputTaken>() {
         // Another attempt would make the same file.
@@ -667,6 +744,13 @@ pub(crate) fn within(dir: &Path, name: &str) -> Result<PathBuf> {
         return Err(error.into());
     }
     Ok(path)
+}
+
+fn has_errno(error: &anyhow::Error, numbers: &[Errno]) -> bool {
+    error
+        .chain()
+        .filter_map(|cause| Errno::from_io_error(cause.downcast_ref()?))
+        .any(|it| numbers.contains(&it))
 }
 
 /// Whether an error comes from the machine and not from the item, such as a full disk, too many processes, or

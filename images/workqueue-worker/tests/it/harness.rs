@@ -170,6 +170,22 @@ impl Served {
         format!("http://{}", self.at)
     }
 
+    /// Runs `submit` for a file or directory in `dir`.
+    pub(crate) fn submit(&self, name: &str, flags: &[&str]) -> Output {
+        self.ask(&[&["submit", self.dir.path(name).to_str().unwrap()], flags].concat())
+    }
+
+    /// Waits until so many items of all stages are in a state.
+    pub(crate) fn until_count(&self, state: &str, count: usize) {
+        wait::until(&format!("{count} items are {state}"), || {
+            self.items()
+                .values()
+                .filter(|item| item["state"] == state)
+                .count()
+                == count
+        });
+    }
+
     /// Runs a client command.
     pub(crate) fn ask(&self, args: &[&str]) -> Output {
         program(&[args, &["--url", &self.url()]].concat())

@@ -181,6 +181,9 @@ pub struct Item {
     /// The shape of the pipeline when the outputs went to the next stages.
     #[serde(default, skip_serializing_if = "is_default")]
     pub routed_in: ShapeId,
+    /// Has that shape if `routed_in` is the highest number, which says that a stage has dropped an output.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partly_routed_in: Option<ShapeId>,
     /// Output files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<File>,
@@ -217,6 +220,13 @@ impl Item {
         let mut json = Vec::with_capacity(USUAL_BYTES + packed_bytes + packed_bytes / 32);
         serde_json::to_writer(&mut json, self)?;
         Ok(json)
+    }
+
+    /// The shape that has routed the outputs. For some items of earlier versions, it is [`ShapeId::UNKNOWN`].
+    pub(crate) fn routing_shape(&self) -> ShapeId {
+        self.partly_routed_in
+            .filter(|_| self.routed_in == ShapeId::UNKNOWN)
+            .unwrap_or(self.routed_in)
     }
 
     /// Names of all submissions to which the item belongs, beginning with the earliest.
@@ -399,6 +409,9 @@ pub struct Run {
     /// Whether a later submission has taken over or replaced inputs of this one. Its `reduce` stages are cancelled.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub superseded: bool,
+    /// Whether an edit of the pipeline has cancelled a `reduce`, which would have lacked inputs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reduce_cancelled: bool,
     /// Whether another submission has named inputs of this one since, in any version. The `reduce`
     /// stages still run, but do not overwrite the outputs of a later submission.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -430,6 +443,24 @@ pub(crate) struct Group {
     /// Files of the parts in `passed`.
     #[serde(default, skip_serializing_if = "List::is_empty")]
     pub passed_files: List<File>,
+}
+
+// === impl Failure ===
+
+impl Failure {
+    /// Earlier versions refuse new members and verdicts, also in stored items. So the cause carries this mark.
+    const FULL_DISK: &str = ", and the worker's disk was full";
+
+    /// Notes that the worker's disk was full when the command failed.
+    pub fn mark_full_disk(&mut self) {
+        self.cause.push_str(Self::FULL_DISK);
+    }
+
+    /// Whether the worker's disk was full when the command failed.
+    #[must_use]
+    pub fn had_full_disk(&self) -> bool {
+        self.cause.ends_with(Self::FULL_DISK)
+    }
 }
 
 // === impl State ===

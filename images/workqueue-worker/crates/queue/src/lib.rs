@@ -32,5 +32,6 @@ pub use machine::{
     Outcome, OutputPath, Overwrite, Page, Pause, PlannedOutput, Published, PublishedFile,
     PublishedQuery, Queue, Receipt, Reply, Report, Request, RunList, SUMMARY_KEY, Scale,
     ScaleQuery, StageStatus, StaleResult, Staleness, Status, Submission, Submitted, Timing,
-    TransactionResult, UNBLOCK, UnusedEdit, Version, ask, has_had_items, is_item, meta_variant,
+    TransactionResult, UNBLOCK, UnusedEdit, Version, WorkerProfile, ask, has_had_items, is_item,
+    meta_variant,
 };

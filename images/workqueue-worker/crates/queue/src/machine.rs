@@ -21,6 +21,7 @@ mod claim;
 mod earlier_outputs;
 mod events;
 mod expiry;
+mod fleet;
 mod flow;
 mod fsck;
 mod gather;
@@ -30,9 +31,11 @@ mod key;
 mod known;
 mod leases;
 mod message;
+mod mixed_routes;
 mod old_versions;
 mod order;
 mod output_paths;
+mod overwritten_inputs;
 mod publications;
 mod recount;
 mod remembered;
@@ -51,6 +54,7 @@ mod summary;
 mod versions;
 mod voids;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,6 +65,7 @@ use timestamps::WallMs;
 
 pub use ask::Request;
 pub use earlier_outputs::meta_variant;
+pub use fleet::WorkerProfile;
 pub use key::{SUMMARY_KEY, is_item};
 pub use known::IDS_MAX;
 pub use message::{
@@ -78,7 +83,7 @@ use self::routing::RoutingNotes;
 use self::stage_record::StageRecord;
 use self::stage_table::StageTable;
 use self::summary::Summary;
-use crate::id::{ItemId, RunName, StageName};
+use crate::id::{ItemId, RunName, StageName, WorkerName};
 use crate::item::{Content, Epoch, Failure, File, Group, Item, Part, Run, State, Verdict};
 use crate::pipeline::{Kind, Pipeline, StagePosition};
 use crate::records::{INCOMPLETE, Records};
@@ -107,6 +112,7 @@ pub struct Queue {
     saved: Summary,
     runs: ChangedRuns,
     leases: Leases,
+    fleet: fleet::Fleet,
     routing: RoutingNotes,
     causes: causes::CauseIndex,
     cache: cache::ReduceCache,
@@ -114,6 +120,8 @@ pub struct Queue {
     last_event: u64,
     /// Numbers since the start of the process.
     pub counters: Counters,
+    /// The stage and the cause of the last failed attempt.
+    pub last_failure: String,
     /// Wait and run times, with the names of their stages. The caller drains this list into its metrics.
     pub timings: Vec<(StageName, Timing)>,
 }
@@ -188,6 +196,8 @@ impl Queue {
             saved: Summary::default(),
             runs: ChangedRuns::default(),
             leases: Leases::default(),
+            fleet: fleet::Fleet::default(),
+            last_failure: String::new(),
             routing: RoutingNotes::default(),
             causes: causes::CauseIndex::default(),
             cache: cache::ReduceCache::default(),
@@ -268,6 +278,12 @@ impl Queue {
         &self.pipeline
     }
 
+    /// The workers that were seen lately. Some may have exited since.
+    #[must_use]
+    pub fn workers(&self) -> &BTreeMap<WorkerName, WorkerProfile> {
+        self.fleet.workers()
+    }
+
     /// The latest time that the queue has seen.
     #[must_use]
     pub fn now(&self) -> WallMs {
@@ -289,17 +305,23 @@ impl Queue {
         let now = self.summary.advance_to(now);
         self.transaction(records, now).handle_due_items()?;
 
+        // Workers that have postponed items come last, so that the others get to try those items.
+        let mut claims: Vec<_> = (waiting.into_iter().enumerate())
+            .map(|(position, claim)| (self.fleet.note_claim(claim, now), position, claim))
+            .collect();
+        claims.sort_by_key(|(postponed_at, ..)| *postponed_at);
+
         let mut done = TransactionResult::default();
         for request in requests {
             done.replies.push(self.apply(records, request, now)?);
         }
-        for claim in waiting {
-            let reply = if self.has_ready() {
-                self.apply(records, Request::Claim(claim.clone()), now)?
-            } else {
-                Reply::Items(Page::default())
-            };
-            done.claim_replies.push(reply);
+        done.claim_replies
+            .resize_with(claims.len(), || Reply::Items(Page::default()));
+        for (_, position, claim) in claims {
+            if self.has_ready() {
+                done.claim_replies[position] =
+                    self.apply(records, Request::Claim(claim.clone()), now)?;
+            }
         }
 
         done.status = self.transaction(records, now).status()?;
@@ -409,6 +431,8 @@ impl Queue {
         };
         *self = Self {
             counters: self.counters,
+            fleet: std::mem::take(&mut self.fleet),
+            last_failure: std::mem::take(&mut self.last_failure),
             timings: std::mem::take(&mut self.timings),
             ..queue
         };
@@ -618,6 +642,7 @@ impl Transaction<'_> {
             let number = self.number(stage);
             self.queue.causes.remove(number, item);
         }
+        self.queue.fleet.forget_item(item);
         self.remember(item)?;
         self.forget_unrouted(item);
         self.records.remove(&key::index(self.number(stage), item))?;

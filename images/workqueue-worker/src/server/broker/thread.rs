@@ -18,6 +18,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use management::outcomes::Setback;
 use management::{Handle, Heartbeat, LoggedReasons};
 use queue::pipeline::Pipeline;
 use queue::records::MemoryRecords;
@@ -238,7 +239,10 @@ impl QueueThread {
             .filter(|worker| !worker.response.is_closed())
             .map(|worker| (worker.claim.worker.clone(), worker.claim.max));
         // The caller may have gone.
-        let _ = response.send(workers.collect());
+        let _ = response.send(WaitingWorkers {
+            claims: workers.collect(),
+            profiles: self.queue.workers().clone(),
+        });
     }
 
     /// How long the thread may sleep if no request arrives.
@@ -404,6 +408,17 @@ impl QueueThread {
         let ended = |counters: Counters| counters.done + counters.failed;
         if ended(statistics.counters) != ended(self.queue.counters) {
             statistics.attempt_ended_at = Some(Instant::now());
+        }
+        let attempts = &self.latest.attempts;
+        attempts.set_succeeded(self.queue.counters.done);
+        for _ in statistics.counters.failed..self.queue.counters.failed {
+            let remedy = "read the errors with `logs`, or in the workers' logs";
+            attempts.record(
+                Setback::Failed,
+                "an attempt failed",
+                &self.queue.last_failure,
+                remedy,
+            );
         }
         statistics.counters = self.queue.counters;
         drop(statistics);

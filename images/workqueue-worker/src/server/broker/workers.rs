@@ -1,10 +1,8 @@
-//! Lists the workers of the queue: those that have items, and those that wait for one.
-//!
-//! The queue keeps no register of workers, which each claim would have to update. The list is made on request.
+//! Lists the workers of the queue: those that have items, wait for one, or pause.
 
 use std::collections::BTreeMap;
 
-use queue::{Choice, StageName, State, WorkerName, ask};
+use queue::{Choice, StageName, State, WorkerName, WorkerProfile, ask};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::sync::oneshot;
@@ -27,7 +25,7 @@ pub(crate) struct WorkerList {
     pub(crate) complete: bool,
 }
 
-/// A worker that has items, or waits for one.
+/// A worker that has items, waits for one, or pauses.
 #[derive(Default, JsonSchema, Serialize)]
 pub(crate) struct WorkerEntry {
     /// Name of the worker, as its own `ctl status` shows it.
@@ -36,10 +34,20 @@ pub(crate) struct WorkerEntry {
     pub(crate) running: BTreeMap<StageName, u64>,
     /// Number of further items that the worker waits for.
     pub(crate) free: u64,
+    /// Host name of the worker's machine or container, if it is known.
+    pub(crate) host: Option<String>,
+    /// The stages that the worker takes, if they are known. Empty for all stages.
+    pub(crate) stages: Option<Vec<StageName>>,
+    /// Whether the worker takes no items, after an error or on request. Its own status says why.
+    pub(crate) paused: bool,
 }
 
-/// The name of each waiting worker, with the number of items that it would take.
-pub(super) type WaitingWorkers = Vec<(WorkerName, u64)>;
+/// What the thread of the queue knows about the workers.
+pub(super) struct WaitingWorkers {
+    /// The name of each waiting worker, with the number of items that it would take.
+    pub(super) claims: Vec<(WorkerName, u64)>,
+    pub(super) profiles: BTreeMap<WorkerName, WorkerProfile>,
+}
 
 impl Broker {
     /// Lists the workers.
@@ -48,8 +56,14 @@ impl Broker {
         let (sender, waiting) = oneshot::channel();
         // If the thread has ended, the receiver returns an error.
         let _ = self.messages.send(Message::WaitingWorkers(sender));
-        for (name, free) in waiting.await.map_err(|_| AskError::Ending)? {
-            workers.entry(name).or_default().free = free;
+        let WaitingWorkers {
+            claims,
+            mut profiles,
+        } = waiting.await.map_err(|_| AskError::Ending)?;
+        for (name, free) in claims {
+            let worker = workers.entry(name).or_default();
+            worker.free = free;
+            worker.paused = free == 0;
         }
 
         let mut after = None;
@@ -72,9 +86,15 @@ impl Broker {
             }
         }
 
-        let named = workers
-            .into_iter()
-            .map(|(name, entry)| WorkerEntry { name, ..entry });
+        let named = workers.into_iter().map(|(name, entry)| {
+            let WorkerProfile { host, stages, .. } = profiles.remove(&name).unwrap_or_default();
+            WorkerEntry {
+                name,
+                host,
+                stages,
+                ..entry
+            }
+        });
         Ok(WorkerList {
             workers: named.collect(),
             complete: after.is_none() && !self.is_elsewhere(),

@@ -220,6 +220,7 @@ fn ensure_lease(
         progress: String::new(),
         publishes,
         ephemeral: directory.map(is_ephemeral),
+        has_read_inputs: attempt.reads_in_place(),
     };
     let beat = ask::Beat(vec![beat]);
     let held = is_held(attempt.item, source, &beat, source.ask(beat.clone()));

@@ -203,6 +203,12 @@ impl Transaction<'_> {
                 self.finish(at, item, State::Cancelled)?;
                 continue;
             }
+            if let Some(failure) = self.overwritten_input(&item)? {
+                // No worker makes this attempt.
+                item.worker = WorkerName::default();
+                self.failed(at, item, failure)?;
+                continue;
+            }
             self.stage_record(at).count_start();
             item.epoch = item.epoch.next();
             item.worker.clone_from(worker);
@@ -219,6 +225,14 @@ impl Transaction<'_> {
         let mut held = Vec::with_capacity(beats.len());
         for beat in beats {
             if let Some(mut lease) = self.queue.leases.take(&beat.id, beat.epoch) {
+                self.queue.fleet.note_beat(&lease.item.worker, self.now);
+                if beat.has_read_inputs
+                    && let Some(failure) = self.overwritten_input(&lease.item)?
+                {
+                    self.failed(lease.stage, lease.item, failure)?;
+                    held.push(false);
+                    continue;
+                }
                 lease.progress = beat.progress;
                 if let Some(is_ephemeral) = beat.ephemeral {
                     let run = self.queue.pipeline[lease.stage].run.as_ref();

@@ -83,6 +83,7 @@ impl Transaction<'_> {
             )));
         }
         let mut published = self.recorded_files(query)?;
+        let mut unproven = Vec::new();
         let mut runs = BTreeSet::new();
         for id in &query.ids {
             let Some(root) = self.item(id)? else { continue };
@@ -91,7 +92,11 @@ impl Transaction<'_> {
                 published.extend(self.current_outputs(&family));
             } else if self.stages_to_feed(&root, &family).is_empty() {
                 for output in self.earlier_outputs(&input_of(&root), &root.run, &family, query)? {
-                    published.extend(self.of_same_variant(output, &root)?);
+                    let file = output.file.clone();
+                    match self.of_same_variant(output, &root)? {
+                        Some(file) => published.push(file),
+                        None => unproven.push(file),
+                    }
                 }
             } else {
                 continue;
@@ -119,7 +124,10 @@ impl Transaction<'_> {
                 }
             }
         }
-        Ok(Reply::Published(Published { published }))
+        Ok(Reply::Published(Published {
+            published,
+            unproven,
+        }))
     }
 
     fn current_outputs(&self, items: &[Item]) -> Vec<PublishedFile> {
@@ -264,13 +272,13 @@ impl Transaction<'_> {
 }
 
 /// The owner of an item's files, which is the same for all versions of its input.
-fn input_of(item: &Item) -> String {
+pub(super) fn input_of(item: &Item) -> String {
     let source = item.origin.as_ref().map_or("", |origin| &origin.source);
     format!("{}\n{source}", name_of_root(&item.root))
 }
 
 /// Distinguishes the submitted items of one input that are meant to exist side by side.
-fn variant_of(root: &Item) -> String {
+pub(super) fn variant_of(root: &Item) -> String {
     // `run --each` has no origins, and no metadata besides the columns of its rows.
     let Some(origin) = &root.origin else {
         return String::new();

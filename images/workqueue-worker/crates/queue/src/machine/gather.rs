@@ -7,6 +7,7 @@ use anyhow::Result;
 use timestamps::WallMs;
 
 use super::key::PartKey;
+use super::mixed_routes::MIXED_ROUTES;
 use super::order::{byte_place, sort_by_name};
 use super::report::{below, following};
 use super::{Failure, File, Item, Part, State, Transaction, Verdict, key, read, write};
@@ -43,7 +44,7 @@ pub(super) struct Passed {
 
 impl Transaction<'_> {
     /// The groups in which a stage collects an item: one for a `join`, and one per submission for a `reduce`.
-    fn groups_in(&self, stage: StagePosition, item: &Item) -> Vec<GroupId> {
+    pub(super) fn groups_in(&self, stage: StagePosition, item: &Item) -> Vec<GroupId> {
         let kind = self.queue.pipeline.get(stage).map(|it| &it.kind);
         let Some(&Kind::Gather { per, on_dead, .. }) = kind else {
             return Vec::new();
@@ -225,7 +226,8 @@ impl Transaction<'_> {
         }
         let pipeline = self.queue.pipeline.clone();
         let stage = &pipeline[id.stage];
-        if group.parts == 0 && group.dead == 0 {
+        let is_mixed = self.has_mixed_routes(id)?;
+        if group.parts == 0 && group.dead == 0 && !is_mixed {
             // A later submission finds the parts of cancelled rounds through this record.
             if group.rounds == 0 {
                 self.records.remove(&id.key)?;
@@ -239,7 +241,7 @@ impl Transaction<'_> {
 
         let taken = self.take_parts(id, None)?;
         let is_result_of_rounds = group.parts == 1 && group.rounds > 0;
-        let fails = id.on_dead == OnDead::Fail && group.dead > 0;
+        let fails = is_mixed || (id.on_dead == OnDead::Fail && group.dead > 0);
         // Rounds publish nothing, so their result needs a last command that does.
         let run = stage.run.as_ref();
         let has_command = run.is_some_and(|run| !is_result_of_rounds || run.publish.is_some());
@@ -267,10 +269,14 @@ impl Transaction<'_> {
             return self.insert_ended(id.stage, item, State::Cancelled);
         }
         if fails {
-            let cause = format!(
-                "{} items of this join were dead-lettered, and `on_dead` is `fail`",
-                group.dead
-            );
+            let cause = if is_mixed {
+                MIXED_ROUTES.to_owned()
+            } else {
+                format!(
+                    "{} items of this join were dead-lettered, and `on_dead` is `fail`",
+                    group.dead
+                )
+            };
             let failure = Failure {
                 cause,
                 verdict: Verdict::Dead,
@@ -285,10 +291,12 @@ impl Transaction<'_> {
                 .iter()
                 .filter(|it| it.stage != id.stage)
             {
-                self.change_group(later, |group| match later.on_dead {
-                    OnDead::Wait => group.pending += 1,
-                    OnDead::Skip | OnDead::Fail => group.dead += 1,
-                })?;
+                match later.on_dead {
+                    OnDead::Wait => self.enter_group(later)?,
+                    OnDead::Skip | OnDead::Fail => {
+                        self.change_group(later, |group| group.dead += 1)?
+                    }
+                }
             }
             return self.insert_ended(id.stage, item, State::Dead);
         }

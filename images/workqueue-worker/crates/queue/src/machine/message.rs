@@ -382,7 +382,7 @@ pub struct Claim {
     /// pipeline instead of items. If empty, the versions are not compared.
     #[serde(default)]
     pub version: String,
-    /// Maximum number of items to return.
+    /// Maximum number of items to return. A paused worker sends 0, to stay in the list of workers.
     pub max: u64,
     /// Free CPU time and memory of the worker's machine.
     #[serde(default)]
@@ -394,6 +394,9 @@ pub struct Claim {
     /// Milliseconds to wait for an item if none is ready, at most 60000.
     #[serde(default)]
     pub wait_ms: u64,
+    /// Host name of the worker. It travels in a header, because earlier queues refuse unknown members.
+    #[serde(skip)]
+    pub host: Option<String>,
 }
 
 /// Heartbeat of a worker for an item. It renews the lease.
@@ -413,6 +416,10 @@ pub struct Beat {
     /// Before the worker publishes to a directory: whether that directory is deleted with the worker's container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ephemeral: Option<bool>,
+    /// Whether the worker has just finished reading published input files. The item fails if another input has
+    /// overwritten one of them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_read_inputs: bool,
 }
 
 /// A worker's report about an item that it had.

@@ -28,7 +28,7 @@ const SIBLINGS_MAX: usize = 256;
 pub(super) struct Publication {
     pub(super) digest: String,
     /// Sequence number of the last publication that changed the content.
-    changed: u64,
+    pub(super) changed: u64,
     /// The item that has published last.
     pub(super) item: ItemId,
     /// The latest version that needs this content.

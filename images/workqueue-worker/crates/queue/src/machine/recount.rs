@@ -50,6 +50,13 @@ impl Transaction<'_> {
             .filter(|at| !kept.contains(at))
         {
             self.cancel_orphaned_rounds(stage)?;
+            let pipeline = &self.queue.pipeline;
+            if pipeline[stage].collects_runs()
+                && !pipeline.discards_unfinished
+                && previous.is_some()
+            {
+                self.cancel_mixed_reduces(stage)?;
+            }
         }
 
         if self.queue.pipeline.discards_unfinished {
@@ -102,13 +109,21 @@ impl Transaction<'_> {
             if group.pending == tally.pending && group.dead >= tally.dead {
                 continue;
             }
+            // `make` reruns its inputs after each edit, so only a server must report what is missing.
+            let pipeline = self.queue.pipeline.clone();
+            let stage = (pipeline.positions())
+                .find(|&at| self.number(at) == key::stage_of_group(&key))
+                .filter(|_| !pipeline.discards_unfinished);
+            let is_reduce = stage.is_some_and(|at| pipeline[at].collects_runs());
+            let scope = key::scope_of_group(&key);
             if !group.fired
                 && group.pending == 0
                 && tally.pending > 0
-                && let Some(run) = self.run(&key::scope_of_group(&key).into())?
+                && let Some(run) = self.run(&scope.as_str().into())?
             {
                 // A new `reduce` would lack the results of the items that are done already.
                 run.superseded |= run.done > 0;
+                run.reduce_cancelled |= is_reduce && run.done > 0;
                 // It may also lack inputs that were known then, so its result must not replace a later one.
                 run.overtaken = true;
             }
@@ -116,13 +131,19 @@ impl Transaction<'_> {
             group.pending = tally.pending;
             group.dead = tally.dead;
             if stops_waiting {
-                match tally.last_dead.filter(|last| kept.contains(&last.0.stage)) {
+                let last_dead = tally.last_dead.filter(|last| kept.contains(&last.0.stage));
+                match last_dead.map(|last| *last).or(self.join_of(stage, &scope)?) {
                     Some(last) => {
                         // The group must wait for the results of earlier groups that are complete too.
                         group.pending = 1;
-                        complete.push(*last);
+                        complete.push(last);
                     }
-                    None => self.abandon(&key::scope_of_group(&key))?,
+                    None => {
+                        self.abandon(&scope)?;
+                        if let Some(run) = self.run(&scope.into())? {
+                            run.reduce_cancelled |= is_reduce;
+                        }
+                    }
                 }
             }
             write(self.records, &key, &group)?;
@@ -133,6 +154,22 @@ impl Transaction<'_> {
             self.leave_group(&id, &last, Departure::Normal)?;
         }
         Ok(())
+    }
+
+    /// The group of the input `scope`, if `stage` is a `join`, and the item from which its result inherits.
+    fn join_of(
+        &self,
+        stage: Option<StagePosition>,
+        scope: &str,
+    ) -> Result<Option<(GroupId, Item)>> {
+        let Some((stage, root)) = stage.zip(self.item(&scope.into())?) else {
+            return Ok(None);
+        };
+        let group = self
+            .groups_in(stage, &root)
+            .into_iter()
+            .find(|id| id.scope == scope);
+        Ok(group.map(|id| (id, following(&root))))
     }
 
     /// The tallies of all groups that wait or should wait, by their keys.

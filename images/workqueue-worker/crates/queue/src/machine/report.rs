@@ -113,6 +113,7 @@ impl Transaction<'_> {
             self.deliver(follower.stage, follower.item)?;
         }
         if self.queue.routing.has_dropped_file() && self.queue.shapes.has_changed() {
+            item.partly_routed_in = Some(self.queue.shapes.current());
             item.routed_in = ShapeId::UNKNOWN;
         }
         if item.published.len() == item.outputs.len() {
@@ -209,7 +210,22 @@ impl Transaction<'_> {
     ) -> Result<()> {
         self.queue.counters.failed += 1;
         failure.at = self.now;
+        self.queue.last_failure = format!("stage {}: {}", item.stage, failure.cause);
+        let fleet = &mut self.queue.fleet;
+        if failure.verdict == Verdict::Retry
+            && failure.had_full_disk()
+            && fleet.may_fit_elsewhere(&item, self.now)
+        {
+            failure.verdict = Verdict::Postponed;
+            // That worker pauses, so another one gets the item.
+            failure.after_ms.get_or_insert(0);
+        }
+        fleet.note_failure(&item, &failure, self.now);
+
         let verdict = failure.verdict;
+        if verdict == Verdict::Postponed {
+            item.turn = self.next_turn(at, &item)?;
+        }
         let after = failure.after_ms.map(Duration::from_millis);
         if verdict == Verdict::Misconfigured {
             let reason = format!("{}: {}", failure.cause, failure.log.trim());
@@ -249,6 +265,7 @@ impl Transaction<'_> {
         mut item: Item,
         state: State,
     ) -> Result<()> {
+        self.queue.fleet.forget_item(&item);
         self.release_key(stage, &mut item)?;
         item.due_at = WallMs::ZERO;
         let now = self.now;

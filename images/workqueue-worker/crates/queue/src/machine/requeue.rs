@@ -10,6 +10,7 @@ use timestamps::WallMs;
 
 use super::gather::{GroupId, Passed};
 use super::key::{PartKey, StageNumber};
+use super::mixed_routes::is_mixed_join;
 use super::order::place_below;
 use super::report::{below, following, prefix_below};
 use super::{Again, Changed, Choice, Item, Part, Reply, State, Transaction, key, read, write};
@@ -50,6 +51,13 @@ impl Transaction<'_> {
             )));
         }
         for item in &items {
+            if is_mixed_join(item) && self.item(&item.root)?.is_none() {
+                return Ok(Reply::Refused(format!(
+                    "nothing was requeued, because item {} lacks parts and its input has expired; `cancel` that \
+                     item, then `touch` the file and submit it again",
+                    item.id
+                )));
+            }
             if let Some(reason) = self.why_not_renewable(item)?
                 && !self.can_start_over(&item.root)?
             {
@@ -78,6 +86,9 @@ impl Transaction<'_> {
         let Some(stage) = self.stage_of(&item) else {
             return Ok(());
         };
+        if is_mixed_join(&item) {
+            return self.reroute_input(&item.root);
+        }
 
         // These are removed like followers. Their groups must wait until they are back.
         let siblings = self.other_entries(&item)?;

@@ -51,7 +51,12 @@ impl Transaction<'_> {
                 .filter(|&at| self.queue.stages.gathers(at).contains(&stage));
             blocked_by = earlier.map(|at| self.dead_items(at)).sum();
         }
+        let postponed = (self.queue.fleet.postponed(&stage_record.name))
+            .filter(|(id, _)| self.queue.leases.get(id).is_none())
+            .map(|(id, cause)| (id.to_string(), cause.clone()))
+            .collect();
         Ok(StageStatus {
+            postponed,
             name: stage_record.name.clone(),
             paused: stage_record.paused.clone(),
             items: State::ALL

@@ -6,6 +6,7 @@ mod random_edits;
 mod replies;
 mod requeue;
 mod sharing;
+mod unattended;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

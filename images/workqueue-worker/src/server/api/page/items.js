@@ -159,7 +159,7 @@ function updateRow(row, item) {
   const state = stateName(item.state);
   setText(row.parts.state, state);
   row.parts.state.dataset.state = state;
-  const cause = item.state === 'dead' ? (item.attempts?.at(-1)?.cause ?? '') : '';
+  const cause = ['dead', 'delayed', 'ready'].includes(item.state) ? (item.attempts?.at(-1)?.cause ?? '') : '';
   setText(row.parts.note, [item.stage, time(item.changed_ms), cause].filter(Boolean).join(' · '));
 }
 

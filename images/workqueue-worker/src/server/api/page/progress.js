@@ -110,6 +110,8 @@ function stageNote(stage, coming) {
     notes.push(`No worker was free for ${duration(waitedMs)}. Are there enough workers?`);
   }
   if (items.delayed > 0) notes.push(`${count(items.delayed, 'item')} will be tried again later.`);
+  const [postponed] = Object.values(stage.postponed ?? {});
+  if (postponed) notes.push(`Postponed: ${postponed}.`);
   if (unrouted > 0) notes.push(`${count(unrouted, 'file')} matched no route.`);
   if (outdated > 0) notes.push(`${count(outdated, 'result')} were made by an earlier version of this stage.`);
   const [running] = Object.values(progress);

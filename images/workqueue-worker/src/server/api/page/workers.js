@@ -1,4 +1,4 @@
-// Shows the workers that have items or wait for one.
+// Shows the workers that have items, wait for one, or pause.
 
 import { byId, setText, showTable } from './elements.js';
 import { count, number } from './format.js';
@@ -7,8 +7,10 @@ const ROWS_MAX = 50;
 
 const COLUMNS = [
   { title: 'Worker', text: (worker) => worker.name },
+  { title: 'Host', text: (worker) => worker.host ?? 'unknown' },
+  { title: 'Stages', text: ({ stages }) => (stages ? stages.join(', ') || 'all' : 'unknown') },
   { title: 'Running', text: describeItems },
-  { title: 'Free slots', text: (worker) => number(worker.free), isNumber: true },
+  { title: 'Free slots', text: (worker) => (worker.paused ? 'paused' : number(worker.free)), isNumber: true },
 ];
 
 export function showWorkers({ workers, complete }) {

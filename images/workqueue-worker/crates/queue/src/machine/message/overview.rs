@@ -100,6 +100,9 @@ pub struct StageStatus {
     /// Whether the stage was removed from the pipeline. It is listed while it has dead-lettered items.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed: bool,
+    /// Up to 20 items that wait because a worker could not run them: the causes by the items' ids.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub postponed: BTreeMap<String, String>,
 }
 
 /// The number of workers that are needed, for programs that start and stop workers.
@@ -114,6 +117,13 @@ pub struct Scale {
 }
 
 impl StageStatus {
+    /// One sentence for each item in `postponed`.
+    pub fn postponements(&self) -> impl Iterator<Item = String> {
+        self.postponed
+            .iter()
+            .map(|(id, cause)| format!("{id} is postponed in stage {}: {cause}", self.name))
+    }
+
     /// Says that the stage waits for dead-lettered items, if it does.
     #[must_use]
     pub fn blockage(&self) -> Option<String> {

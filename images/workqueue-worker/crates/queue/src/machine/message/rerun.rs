@@ -90,6 +90,9 @@ pub struct Overwrite {
 pub struct Published {
     /// The files. They may have been changed or deleted since.
     pub published: Vec<PublishedFile>,
+    /// Files that were written for the same inputs with other or unknown metadata. They may still be needed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unproven: Vec<PublishedFile>,
 }
 
 /// A file as it was published.

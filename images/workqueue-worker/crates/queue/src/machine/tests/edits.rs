@@ -177,6 +177,7 @@ impl Project {
             progress: String::new(),
             publishes: publishes.clone(),
             ephemeral: None,
+            has_read_inputs: false,
         };
         if self.ask(ask::Beat(vec![beat])).held == [true] {
             self.disk

@@ -83,6 +83,7 @@ fn work_until_books(bench: &mut Bench) -> BTreeMap<RunName, Item> {
 fn publish(bench: &mut Bench, item: &Item, path: &str) -> bool {
     bench.ask(Request::Beat(vec![Beat {
         ephemeral: None,
+        has_read_inputs: false,
         id: item.id.clone(),
         epoch: item.epoch,
         progress: String::new(),
