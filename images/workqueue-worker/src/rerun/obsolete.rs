@@ -1,6 +1,6 @@
 //! Names the outputs that only an earlier version of an input wrote, and deletes them for `--prune`.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -20,6 +20,8 @@ pub(crate) struct Obsolete {
     /// Relative output directories start here.
     base: PathBuf,
     files: BTreeMap<PathBuf, PublishedFile>,
+    /// Outputs for inputs of the same name, which no record proves to be earlier versions.
+    unproven: BTreeSet<PathBuf>,
 }
 
 /// The inputs whose earlier outputs are examined.
@@ -40,14 +42,21 @@ impl Obsolete {
     ) -> Result<Self> {
         let mut obsolete = Self {
             base: base.to_owned(),
-            files: BTreeMap::new(),
+            ..Self::default()
         };
         for ids in ids.chunks(IDS_MAX) {
             let query = PublishedQuery {
                 pending: examined == Examined::All,
                 ..query_for(ids)
             };
-            for file in queue.request(ask::Published(query)).await?.published {
+            let reply = queue.request(ask::Published(query)).await?;
+            for file in &reply.unproven {
+                let path = obsolete.path_of(file);
+                if is_inside(&file.name) && path.is_file() {
+                    obsolete.unproven.insert(path);
+                }
+            }
+            for file in reply.published {
                 let path = obsolete.path_of(&file);
                 if is_inside(&file.name) && path.is_file() {
                     obsolete.files.insert(path, file);
@@ -73,8 +82,10 @@ impl Obsolete {
         self.files.values()
     }
 
+    /// Takes the files for which `is_obsolete` has no proof off the list to delete.
     pub(crate) fn retain(&mut self, mut is_obsolete: impl FnMut(&PublishedFile) -> bool) {
-        self.files.retain(|_, file| is_obsolete(file));
+        let unproven = self.files.extract_if(.., |_, file| !is_obsolete(file));
+        self.unproven.extend(unproven.map(|(path, _)| path));
     }
 
     /// Leaves out the current outputs of these submitted items.
@@ -114,6 +125,7 @@ impl Obsolete {
 
     /// Prints what `--prune` would delete. Returns whether there is anything.
     pub(crate) fn preview(&self) -> Result<bool> {
+        self.name_unproven();
         let mut has_printed = false;
         for (path, file) in &self.files {
             if is_as_published(path, file)
@@ -137,7 +149,8 @@ impl Obsolete {
     /// Deletes the files if `prunes` is set, and otherwise names them. Returns how many remain.
     pub(crate) fn settle(&self, prunes: bool) -> Result<usize> {
         if prunes {
-            return self.prune();
+            self.name_unproven();
+            return Ok(self.prune()? + self.unproven.len());
         }
         for path in self.files.keys().take(NAMED_MAX) {
             explain(&format!("obsolete: {}", path.display()));
@@ -148,7 +161,20 @@ impl Obsolete {
                 "written only for earlier versions of the inputs or stages: {files}. To delete such files, add --prune"
             ));
         }
-        Ok(self.files.len())
+        Ok(self.files.len() + self.unproven.len())
+    }
+
+    fn name_unproven(&self) {
+        for path in self.unproven.iter().take(NAMED_MAX) {
+            explain(&format!("kept: {}", path.display()));
+        }
+        if !self.unproven.is_empty() {
+            let files = count(self.unproven.len() as u64, "file");
+            explain(&format!(
+                "kept, because their inputs had the same names but another path or --meta: {files}. If they are not \
+                 needed, remove them yourself"
+            ));
+        }
     }
 
     fn prune(&self) -> Result<usize> {

@@ -3,6 +3,7 @@
 mod added_stages;
 mod bystanders;
 mod deps;
+mod unproven;
 mod user_files;
 
 use std::fs;
