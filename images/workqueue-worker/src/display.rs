@@ -59,6 +59,11 @@ impl Default for Display {
 impl Display {
     /// Prints a line for the user.
     pub(crate) fn message(&self, text: &str) {
+        self.output(&print::printable(text));
+    }
+
+    /// Prints the output of a command as it is.
+    pub(crate) fn output(&self, text: &str) {
         let bar = self.bar.lock();
         bar.clear();
         print::note(text);
@@ -169,7 +174,7 @@ fn bar_text(counts: &Counts, ended: u64, elapsed: Duration) -> String {
         text.push_str(&format!(", {left} left"));
     }
     if let Some(name) = &counts.awaited {
-        text.push_str(&format!(", waiting for {name}"));
+        text.push_str(&format!(", waiting for {}", print::printable(name)));
     }
     text
 }

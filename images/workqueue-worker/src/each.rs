@@ -389,8 +389,22 @@ fn resolved(dir: &Path) -> io::Result<PathBuf> {
 fn quoted(word: &OsStr) -> String {
     let text = word.to_string_lossy();
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./=:,@%+".contains(c);
-    match !text.is_empty() && text.chars().all(plain) {
-        true => text.into_owned(),
-        false => format!("'{}'", text.replace('\'', "'\\''")),
+    if !text.is_empty() && text.chars().all(plain) {
+        return text.into_owned();
     }
+    let mut escaped = String::new();
+    for character in text.chars() {
+        match character {
+            '\'' => escaped.push_str(r"'\''"),
+            // Scripts have these, and a command substitution would drop a line break.
+            '\n' | '\t' => escaped.push(character),
+            _ if character.is_control() => {
+                for byte in character.to_string().bytes() {
+                    escaped.push_str(&format!(r#"'"$(printf '\{byte:03o}')"'"#));
+                }
+            }
+            _ => escaped.push(character),
+        }
+    }
+    format!("'{escaped}'")
 }

@@ -23,10 +23,10 @@ pub(crate) fn name_of(item: &Item) -> String {
 pub(crate) fn with_last_line(failure: &Failure) -> String {
     let mut lines = failure.log.split(['\n', '\r']).map(str::trim);
     let Some(line) = lines.rfind(|line| !line.is_empty()) else {
-        return failure.cause.clone();
+        return printable(&failure.cause);
     };
     let line: String = line.chars().take(LINE_CHARS_MAX).collect();
-    format!("{}: {}", failure.cause, printable(&line))
+    printable(&format!("{}: {line}", failure.cause))
 }
 
 /// Whether the queue starts another attempt after this failure.

@@ -49,10 +49,10 @@ impl QueueCommand {
         }
 
         for Leftover { name, bytes } in &leftovers.removable {
-            print::result(format!("remove {bytes} {name}"))?;
+            print::result(print::printable(&format!("remove {bytes} {name}")))?;
         }
         for Leftover { name, bytes } in &leftovers.unclear {
-            print::result(format!("keep {bytes} {name}"))?;
+            print::result(print::printable(&format!("keep {bytes} {name}")))?;
         }
 
         self.explain(&format!(

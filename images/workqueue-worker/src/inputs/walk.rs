@@ -327,7 +327,7 @@ impl Skipped {
 /// Names skipped entries on standard error, a line each.
 pub(crate) fn print_skipped(skipped: &[Skipped]) {
     for entry in skipped.iter().take(NAMED_MAX) {
-        print::note(format!("left out: {entry}"));
+        print::explain(&format!("left out: {entry}"));
     }
     if skipped.len() > NAMED_MAX {
         let others = skipped.len() - NAMED_MAX;

@@ -1,6 +1,8 @@
 //! Serves the queue over HTTP: the calls in [`crate::protocol::calls`], blobs, a stream of events, and the web UI.
 
+mod bodies;
 mod buckets;
+mod masking;
 mod members;
 mod openapi;
 mod page;
@@ -10,12 +12,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Result;
-use axum::body::{Body, Bytes};
-use axum::extract::{DefaultBodyLimit, Extension, Path as Named, Query, RawPathParams, State};
+use axum::body::Body;
+use axum::extract::{
+    Extension, Path as Named, Query, RawPathParams, Request as HttpRequest, State,
+};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
-use axum::middleware::map_response;
+use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, on};
+use axum::routing::{get, on, put};
 use axum::{Json, Router};
 use futures_util::{TryStreamExt, stream};
 use management::{Problem, Slot, refuse_browsers};
@@ -29,7 +33,9 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use crate::inputs::deps::DepsError;
-use crate::protocol::calls::{CALLS, Call, QUEUE_HEADER, Received, SUBMITTED};
+use crate::protocol::calls::{
+    CALLS, Call, HOST_HEADER, INCLUDE_HEADER, QUEUE_HEADER, Received, SUBMITTED,
+};
 use crate::protocol::outcome::RunOutcome;
 use crate::protocol::refusal::UNREADABLE_DEPS;
 use crate::protocol::reply::Unavailable;
@@ -38,8 +44,6 @@ use crate::server::broker::{Broker, WorkerList, release};
 use crate::storage::blobs::Blobs;
 
 const LOG_TARGET: &str = "workqueue_worker::api";
-/// Longest body of a request, except for blobs.
-const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Age from which on a blob that no item needs is removed. A worker reports its blobs earlier, or never.
 const BLOB_AGE: Duration = Duration::from_hours(1);
 /// How long a request for the causes of dead-lettered items may take. After this time, the response has the causes
@@ -84,6 +88,14 @@ struct LastState {
     failures: CauseList,
 }
 
+/// The permissions that a route needs.
+#[derive(Clone, Copy)]
+enum Needs {
+    Scope(Scope),
+    /// Clients store submitted files, and workers all other blobs.
+    ByBlobKey,
+}
+
 // === impl Api ===
 
 impl Api {
@@ -118,14 +130,18 @@ impl Api {
         &self,
         call: &Call,
         headers: &HeaderMap,
-        received: &Received,
+        received: Received,
     ) -> Result<Response, Problem> {
-        self.admit(headers, call.scope)?;
         self.ensure_same_queue(headers)?;
         let mut request =
-            (call.handler)(received).map_err(|error| Problem::bad_request(error.to_string()))?;
+            (call.handler)(&received).map_err(|error| Problem::bad_request(error.to_string()))?;
+        drop(received.body);
         refuse_dangerous(&request)?;
         if let Request::Claim(claim) = &mut request {
+            claim.host = headers
+                .get(HOST_HEADER)
+                .and_then(|host| host.to_str().ok())
+                .map(str::to_owned);
             buckets::limit(self, claim, headers).await?;
         }
 
@@ -158,6 +174,15 @@ impl Api {
                 if let Reply::Known(known) = &mut reply {
                     known.reads_deps |= reads_deps;
                     known.unused_edit = unused_edit.or(known.unused_edit.take());
+                }
+                if let Reply::Pipeline(pipeline) = &mut reply
+                    && !self.tokens.admit(headers, Scope::Work)
+                {
+                    let is_masked = masking::mask(pipeline);
+                    // Our workers send this header. One that gets a better token later must fetch the real commands.
+                    if is_masked && headers.contains_key(INCLUDE_HEADER) {
+                        pipeline.version.push_str("-masked");
+                    }
                 }
                 // A claim may have waited for long, and its token may have been revoked meanwhile.
                 if is_claim && let Err(refusal) = self.admit(headers, call.scope) {
@@ -387,34 +412,77 @@ fn blob_problem(error: &anyhow::Error) -> Problem {
 
 /// Serves all paths.
 pub(crate) fn router(api: &Arc<Api>) -> Router {
+    let guard = |needs: Needs| from_fn_with_state((Arc::clone(api), needs), check_token);
     let mut router = Router::new()
         .merge(page::router())
         .route("/openapi.json", get(async || Json(openapi::description())))
-        .route("/v1/access", get(access))
-        .route("/v1/workers", get(workers))
-        .route("/v1/outcome", get(outcome))
-        .route("/v1/results", get(results::fetch))
-        .route("/v1/events", get(events))
-        .route("/v1/blobs/{*key}", get(fetch).put(store));
+        .route(
+            "/v1/blobs/{*key}",
+            put(store).route_layer(guard(Needs::ByBlobKey)),
+        );
+    for (path, handler) in [
+        ("/v1/access", get(access)),
+        ("/v1/workers", get(workers)),
+        ("/v1/outcome", get(outcome)),
+        ("/v1/results", get(results::fetch)),
+        ("/v1/events", get(events)),
+        ("/v1/blobs/{*key}", get(fetch)),
+    ] {
+        router = router.route(
+            path,
+            handler.route_layer(guard(Needs::Scope(Scope::Submit))),
+        );
+    }
+
+    let budget = Arc::new(bodies::Budget::new(management::memory_bytes()));
     for call in CALLS {
-        let handler = async |State(api): State<Arc<Api>>,
-                             Extension(slot): Extension<Slot>,
-                             names: RawPathParams,
-                             Query(query): Query<Vec<(String, String)>>,
-                             headers: HeaderMap,
-                             body: Bytes| {
+        let budget = Arc::clone(&budget);
+        let handler = move |State(api): State<Arc<Api>>,
+                            Extension(slot): Extension<Slot>,
+                            names: RawPathParams,
+                            Query(query): Query<Vec<(String, String)>>,
+                            headers: HeaderMap,
+                            body: Body| async move {
+            // Heartbeats and reports must not wait for memory behind submissions.
+            let (body, _reservation) = match call.scope {
+                Scope::Submit => budget.read(body).await?,
+                Scope::Work | Scope::Admin => (bodies::read(body).await?, None),
+            };
             let name = names.iter().next().map_or("", |(_, name)| name).to_owned();
             // A worker may wait for a minute until there is an item.
             let _waiting = (call.path == "/v1/claim").then(|| slot.mark_long_poll());
-            api.call(call, &headers, &Received { name, query, body })
+            api.call(call, &headers, Received { name, query, body })
                 .await
         };
-        router = router.route(call.path, on(call.filter(), handler));
+        router = router.route(
+            call.path,
+            on(call.filter(), handler).route_layer(guard(Needs::Scope(call.scope))),
+        );
     }
     router
-        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(map_response(with_common_headers))
         .with_state(Arc::clone(api))
+}
+
+/// Refuses a request without the permissions of its route, before its body is read.
+async fn check_token(
+    State((api, needs)): State<(Arc<Api>, Needs)>,
+    names: RawPathParams,
+    request: HttpRequest,
+    next: Next,
+) -> Response {
+    let scope = match needs {
+        Needs::Scope(scope) => scope,
+        Needs::ByBlobKey if names.iter().any(|(_, key)| key.starts_with(SUBMITTED)) => {
+            Scope::Submit
+        }
+        Needs::ByBlobKey => Scope::Work,
+    };
+    if let Err(refusal) = api.admit(request.headers(), scope) {
+        bodies::discard(request.into_body());
+        return refusal.into_response();
+    }
+    next.run(request).await
 }
 
 /// Adds the headers that all responses need.
@@ -437,22 +505,17 @@ async fn with_common_headers(mut response: Response) -> Response {
 }
 
 /// Returns what the token of a request allows.
-async fn access(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<Access>, Problem> {
-    api.admit(&headers, Scope::Submit)?;
+async fn access(State(api): State<Arc<Api>>, headers: HeaderMap) -> Json<Access> {
     let granted = [Scope::Admin, Scope::Work]
         .into_iter()
         .find(|scope| api.tokens.admit(&headers, *scope));
-    Ok(Json(Access {
+    Json(Access {
         rights: granted.unwrap_or(Scope::Submit).as_str().to_owned(),
         ends: api.outcome.is_some(),
-    }))
+    })
 }
 
-async fn workers(
-    State(api): State<Arc<Api>>,
-    headers: HeaderMap,
-) -> Result<Json<WorkerList>, Problem> {
-    api.admit(&headers, Scope::Submit)?;
+async fn workers(State(api): State<Arc<Api>>) -> Result<Json<WorkerList>, Problem> {
     api.broker
         .workers()
         .await
@@ -464,9 +527,7 @@ async fn workers(
 async fn outcome(
     State(api): State<Arc<Api>>,
     Extension(slot): Extension<Slot>,
-    headers: HeaderMap,
 ) -> Result<Json<LastState>, Problem> {
-    api.admit(&headers, Scope::Submit)?;
     let Some(mut outcome) = api.outcome.clone() else {
         let detail = "this queue does not end; only `run --each` has an outcome";
         return Err(Problem::new(StatusCode::NOT_FOUND, detail));
@@ -493,10 +554,9 @@ async fn outcome(
 }
 
 /// Sends the status after each change, at most four times a second.
-async fn events(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Response, Problem> {
+async fn events(State(api): State<Arc<Api>>, headers: HeaderMap) -> Response {
     const PAUSE: Duration = Duration::from_millis(250);
     type Subscription = (Arc<Api>, HeaderMap, watch::Receiver<u64>);
-    api.admit(&headers, Scope::Submit)?;
     let transactions = api.broker.transactions();
     let next = async move |(api, headers, mut transactions): Subscription| {
         // The transactions of another process are not announced here.
@@ -517,15 +577,13 @@ async fn events(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Respo
     };
     let kind = [(header::CONTENT_TYPE, "text/event-stream")];
     let events = stream::unfold((api, headers, transactions), next);
-    Ok((kind, Body::from_stream(events)).into_response())
+    (kind, Body::from_stream(events)).into_response()
 }
 
 async fn fetch(
     State(api): State<Arc<Api>>,
     Named(key): Named<String>,
-    headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    api.admit(&headers, Scope::Submit)?;
     let found = api.blobs.read(&key).await;
     let found = found.map_err(|error| blob_problem(&error))?;
     let absent = || Problem::new(StatusCode::NOT_FOUND, format!("there is no blob {key}"));
@@ -549,12 +607,6 @@ async fn store(
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Problem> {
-    let scope = if key.starts_with(SUBMITTED) {
-        Scope::Submit
-    } else {
-        Scope::Work
-    };
-    api.admit(&headers, scope)?;
     let mut content = body.into_data_stream();
     let length = headers.get(header::CONTENT_LENGTH);
     let length = length.and_then(|length| length.to_str().ok()?.parse().ok());

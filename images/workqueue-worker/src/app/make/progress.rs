@@ -89,13 +89,16 @@ impl Progress {
                         with_last_line(failure)
                     )
                 } else {
-                    format!("{subject} failed: {}\n{text}", failure.cause)
+                    format!(
+                        "{subject} failed: {}\n{text}",
+                        crate::print::printable(&failure.cause)
+                    )
                 };
             }
             Outcome::Released => return,
         }
         if !text.is_empty() {
-            self.display.message(text.trim_end());
+            self.display.output(text.trim_end());
         }
     }
 

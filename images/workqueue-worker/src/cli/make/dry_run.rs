@@ -78,7 +78,9 @@ impl Queued {
                         rewritten.push(output);
                     }
                     let reason = self.reason(&item, &scope, &known);
-                    Ok(print::result(format!("{name}: {subject} ({reason})"))?)
+                    Ok(print::result(print::printable(&format!(
+                        "{name}: {subject} ({reason})"
+                    )))?)
                 };
                 for_each(&self.command.queue, choice, show).await?;
             }

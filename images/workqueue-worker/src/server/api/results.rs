@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Query, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use axum::response::Response;
 use management::Problem;
 use queue::name::decoded_path;
@@ -15,7 +15,6 @@ use serde::Deserialize;
 
 use super::{Api, failed, file_response};
 use crate::protocol::reply::unless_refused;
-use crate::protocol::tokens::Scope;
 use crate::storage::blobs::chunks;
 
 /// Chooses a result.
@@ -32,9 +31,7 @@ pub(super) struct ResultQuery {
 pub(super) async fn fetch(
     State(api): State<Arc<Api>>,
     Query(query): Query<ResultQuery>,
-    headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    api.admit(&headers, Scope::Submit)?;
     let absent = |detail: String| Problem::new(StatusCode::NOT_FOUND, detail);
 
     let reply = api.broker.ask(ask::Item(query.item.clone())).await;

@@ -1,4 +1,4 @@
-//! workqueue-worker with a long queue and many jobs.
+//! workqueue-worker with a long queue, many jobs, large requests and small disks.
 
 use std::net::SocketAddr;
 
@@ -60,6 +60,78 @@ fn finishes_ten_times_the_items() -> Result<()> {
             ensure!(counts["dead"] == 0, "items have failed: {counts}");
             Ok((counts["done"] == ITEMS).then_some(()))
         })
+    })
+}
+
+#[test]
+fn a_backlog_finishes_beside_an_oversized_file_and_a_full_worker() -> Result<()> {
+    let compose = COMPOSE
+        .replace("  worker:", "  worker: &worker")
+        .replace(r#""20""#, r#""2", --state, /workqueue"#)
+        .replace("[/workqueue]", "['/workqueue:size=96m']")
+        .replace(
+            "volumes: {tools",
+            "  full: {<<: *worker, tmpfs: ['/workqueue:size=1m']}\nvolumes: {tools",
+        );
+    let pipeline = "stages: {render: {run: [sh, -c, 'head -c 2000000 /dev/zero > $TMPDIR/a && sleep 0.2'], retry: {max: 1}}}";
+    let project = Project::new(&compose, &[("pipeline.yml", pipeline), ("tokens", TOKEN)])?;
+    std::fs::create_dir(project.path("in"))?;
+    std::fs::File::create(project.path("in/0-scan"))?.set_len(150 << 20)?;
+    for number in 1..=60 {
+        std::fs::write(project.path(format!("in/{number}")), "x")?;
+    }
+    project.run(&["workqueue-worker", "worker", "full"], || {
+        let queue = project.compose.address("pod", 8650)?;
+        wait::until("both workers", DONE_WITHIN, || Ok(call(queue, "GET", "/v1/workers", "")?["workers"].get(1).map(drop)))?;
+        let submit = "exec -T worker /tools/workqueue-worker submit --url=http://pod:8650 --token-file=/test/tokens /test/in";
+        project.compose.run(&Vec::from_iter(submit.split(' ')))?;
+        wait::until("the backlog to be done", DONE_WITHIN, || {
+            let stage = call(queue, "GET", "/v1/status", "")?["stages"][0].take();
+            ensure!(stage["items"]["dead"] == 0, "items have failed: {stage}");
+            let is_named = stage["postponed"].to_string().contains("no room for 0-scan");
+            Ok((stage["items"]["done"] == 60 && is_named).then_some(()))
+        })?;
+        ensure!(call(queue, "GET", "/v1/items", "")?.to_string().contains("disk was full"));
+        Ok(())
+    })
+}
+
+/// The queue has the memory limit of its Kubernetes base.
+#[test]
+fn large_submissions_wait_or_are_refused() -> Result<()> {
+    let compose = COMPOSE.replace(
+        "    command: [serve",
+        "    mem_limit: 128m\n    command: [serve",
+    );
+    let project = Project::new(&compose, &[("pipeline.yml", PIPELINE), ("tokens", TOKEN)])?;
+    project.run(&["workqueue-worker"], || {
+        let queue = project.compose.address("pod", 8650)?;
+        project.compose.control("stop", "worker")?;
+        let submit = |client: usize, items: usize, text: &str| {
+            let item = |id| {
+                format!(r#"{{"id":"{client}-{id}","files":[{{"name":"a","text":"{text}"}}]}}"#)
+            };
+            let items = Vec::from_iter((0..items).map(item)).join(",");
+            call(
+                queue,
+                "POST",
+                "/v1/items",
+                &format!(r#"{{"items":[{items}]}}"#),
+            )
+        };
+        ensure!(
+            submit(0, 240_000, "x")
+                .is_err_and(|error| error.to_string().contains("send fewer items"))
+        );
+
+        // These requests have the size of the largest ones that `submit` sends.
+        std::thread::scope(|scope| {
+            for client in 0..16 {
+                scope.spawn(move || submit(client, 140, &"x".repeat(30_000)));
+            }
+        });
+        ensure!(item_counts(queue)?["ready"] == 16 * 140);
+        Ok(())
     })
 }
 
