@@ -7,7 +7,6 @@ use anyhow::Result;
 use timestamps::WallMs;
 
 use super::key::PartKey;
-use super::mixed_routes::MIXED_ROUTES;
 use super::order::{byte_place, sort_by_name};
 use super::report::{below, following};
 use super::{Failure, File, Item, Part, State, Transaction, Verdict, key, read, write};
@@ -15,6 +14,10 @@ use crate::id::{ItemId, RunName};
 use crate::item::Group;
 use crate::list::List;
 use crate::pipeline::{Kind, OnDead, Order, Scope, StagePosition};
+
+/// The cause of a `join` that is dead-lettered instead of running. Stored items are recognized by this text.
+const MIXED_ROUTES: &str = "the sources of this join were changed while its input was in progress, so \
+    parts may be missing; `requeue` sends the input through the current pipeline";
 
 /// Identifies the group of one stage for one submitted item or submission.
 pub(super) struct GroupId {
@@ -353,6 +356,15 @@ impl Transaction<'_> {
         }
         Ok(taken)
     }
+}
+
+/// Whether an item is a `join` that must not run with the files that it has.
+pub(super) fn is_mixed_join(item: &Item) -> bool {
+    item.worker.is_empty()
+        && item
+            .attempts
+            .last()
+            .is_some_and(|it| it.cause == MIXED_ROUTES)
 }
 
 /// Name of a submitted file. `submit` adds `@` and a hash of its version to make the id.

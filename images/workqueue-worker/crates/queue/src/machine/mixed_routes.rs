@@ -19,10 +19,6 @@ use crate::id::{ItemId, RunName, StageName};
 use crate::item::{Group, ShapeId};
 use crate::pipeline::{Scope, StagePosition};
 
-/// The cause of a `join` that is dead-lettered instead of running. Stored items are recognized by this text.
-pub(super) const MIXED_ROUTES: &str = "the sources of this join were changed while its input was in progress, so \
-    parts may be missing; `requeue` sends the input through the current pipeline";
-
 /// A stage that gets files, with the port from which they come, and what the stage collects.
 type Route<'a> = (&'a StageName, &'a Option<String>, Option<Scope>);
 
@@ -33,15 +29,6 @@ struct Funnel<'a> {
     end: &'a StageName,
     /// The stages that have passed files on without a record.
     passing: &'a BTreeSet<&'a StageName>,
-}
-
-/// Whether an item is a `join` that must not run with the files that it has.
-pub(super) fn is_mixed_join(item: &Item) -> bool {
-    item.worker.is_empty()
-        && item
-            .attempts
-            .last()
-            .is_some_and(|it| it.cause == MIXED_ROUTES)
 }
 
 impl Transaction<'_> {

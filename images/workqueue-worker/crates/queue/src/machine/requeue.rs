@@ -8,9 +8,8 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use timestamps::WallMs;
 
-use super::gather::{GroupId, Passed};
+use super::gather::{GroupId, Passed, is_mixed_join};
 use super::key::{PartKey, StageNumber};
-use super::mixed_routes::is_mixed_join;
 use super::order::place_below;
 use super::report::{below, following, prefix_below};
 use super::{Again, Changed, Choice, Item, Part, Reply, State, Transaction, key, read, write};
