@@ -125,7 +125,7 @@ fn add_members(members: &[MemberStatus], facts: &mut Facts) {
         let text = format!("{silent} of {all} unreachable");
         let remedy = format!(
             "start or resume {} with its data directory, or check its peer address and secret; remove it if \
-             it is gone for good",
+             it is gone for good and a quorum remains",
             first.name
         );
         facts.report(Level::Trouble, "members", &text, &remedy);

@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use raft_leases::Boottime;
-use raft_leases::bootstrap::Fenced;
+use raft_leases::bootstrap::{Fenced, Hello};
 use raft_leases::replica::Status;
 use tracing::{error, warn};
 
@@ -23,13 +23,13 @@ impl Driver {
             .update(now, &mut self.hello, &self.known, status, replica);
         if superseded.is_some() && self.shared.fenced() != superseded {
             warn!(
-                had_quorum = self.recovery.is_split(),
+                had_quorum = self.hello.is_split(),
                 "the group was recovered without this member, which is fenced and rejoins once its \
                  known leases have expired"
             );
         }
         self.shared.set_fenced(superseded.or(fenced));
-        if self.recovery.is_split() {
+        if self.known.group_members(&self.hello).any(Hello::is_split) {
             self.shared.note_conflict(now);
         }
 

@@ -68,6 +68,15 @@ fn a_working_old_majority_is_fenced_until_its_leases_have_expired() {
     let (mut group, lease) = recovered_group(BINARY.as_ref(), &flags);
     let old_lease = run_old_majority(&mut group, BINARY.as_ref(), LONG_LEASE);
     assert!(old_lease["token"].as_u64() < lease["token"].as_u64());
+    let acquire = |member: &Member, election: &str| {
+        let body = r#"{"ttl_ms":600000,"request_id":"once"}"#;
+        member
+            .post(&format!("/v1/elections/{election}/acquire"), body)
+            .0
+    };
+    until("a second old lease", || {
+        acquire(group.member(1), "taken") == 200
+    });
 
     group.launch(0);
     group.introduce();
@@ -76,11 +85,15 @@ fn a_working_old_majority_is_fenced_until_its_leases_have_expired() {
         holder.renew(&old_lease).1.to_string().contains("is fenced")
     });
     until("the conflict is reported", || {
-        (1..3).any(|number| has_metric(group.member(number), CONFLICT))
+        (0..3).all(|number| has_metric(group.member(number), CONFLICT))
     });
     until("the recovered group renews", || {
         group.member(0).renew(&lease).0 == 200
     });
+    until("a lease that the old majority has not granted", || {
+        acquire(group.member(0), "free") == 200
+    });
+    assert_ne!(acquire(group.member(0), "taken"), 200);
     assert_eq!(
         holder.get(holder.http, "/v1/elections/jobs/is-leader").0,
         200

@@ -14,7 +14,7 @@
 //! the lower tokens is fenced.
 
 use crate::generation::Generation;
-use crate::{FencingToken, MemberId};
+use crate::{ElectionDigest, FencingToken, MemberId};
 
 mod decision;
 mod encoding;
@@ -38,6 +38,8 @@ pub const AWAITED_TTL_MAX: Duration = Duration::from_mins(1);
 pub const GROUP_NAME_BYTES_MAX: usize = 512;
 /// Maximum number of founders, which is also the maximum of `--expect`.
 pub const FOUNDERS_MAX: usize = 99;
+/// Maximum length of [`LogState::superseded_leases`], which keeps a hello small.
+pub(crate) const SUPERSEDED_LEASES_MAX: usize = 256;
 /// Maximum length of `host:port`.
 pub const ADDRESS_BYTES_MAX: usize = 253 + 6;
 
@@ -116,6 +118,10 @@ pub struct LogState {
     pub generation: Option<Generation>,
     /// The highest token of a generation that the member has left or must leave.
     pub superseded_token: FencingToken,
+    /// The running leases of that generation, each with the time that it had left when the member was fenced.
+    pub superseded_leases: Vec<(ElectionDigest, Duration)>,
+    /// Whether the member must leave a generation that had a quorum.
+    pub is_split: bool,
     /// If the member is the Raft leader: the connected members that do not respond to it.
     pub silent: Vec<MemberId>,
 }
@@ -184,6 +190,12 @@ impl Hello {
         let rank = self.fencing.as_ref()?.rank?;
         let bound = FencingToken(rank.checked_add(1)? << fence::RANK_SHIFT);
         (rank > token.0 >> fence::RANK_SHIFT).then_some(bound)
+    }
+
+    /// See [`LogState::is_split`].
+    #[must_use]
+    pub fn is_split(&self) -> bool {
+        self.log.as_ref().is_some_and(|log| log.is_split)
     }
 
     pub(crate) fn generation(&self) -> Option<Generation> {

@@ -1,8 +1,10 @@
-//! Member ids and fencing tokens. Both are plain numbers where they are stored or sent.
+//! Member ids, fencing tokens and digests of names. All are plain numbers where they are stored or sent.
 
 use std::fmt;
 use std::num::ParseIntError;
 use std::str::FromStr;
+
+use sha2::{Digest, Sha256};
 
 /// Identifies a member of a group. A member draws this random number whenever its data directory is empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -11,6 +13,20 @@ pub struct MemberId(pub u64);
 /// The number of a lease, which is higher than that of every earlier lease of its election.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FencingToken(pub u64);
+
+/// Stands for the name of an election where many of them must fit into a small message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ElectionDigest(pub u64);
+
+// === impl ElectionDigest ===
+
+impl ElectionDigest {
+    pub(crate) fn of(name: &str) -> Self {
+        let mut bytes = [0; 8];
+        bytes.copy_from_slice(&Sha256::digest(name)[..8]);
+        Self(u64::from_be_bytes(bytes))
+    }
+}
 
 // === impl MemberId ===
 

@@ -33,4 +33,4 @@ mod clock;
 mod ids;
 
 pub use clock::{AtomicBoottime, Boottime, token_base};
-pub use ids::{FencingToken, MemberId};
+pub use ids::{ElectionDigest, FencingToken, MemberId};

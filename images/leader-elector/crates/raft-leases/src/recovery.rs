@@ -1,6 +1,6 @@
 //! Brings old members back into a recovered group, even if they have a quorum of their own.
 //!
-//! Each hello has the member's [`Generation`]. Three rules follow from it:
+//! Each hello has the member's [`Generation`]. Four rules follow from it:
 //!
 //! 1. No member accepts a leader or a candidate from an earlier generation than the newest that it has met.
 //! 2. A member that meets a later generation is fenced. Once the leases that its own generation has granted have
@@ -8,19 +8,23 @@
 //!    member discards its state.
 //! 3. The recovered leader admits old members without waiting for a join request, which a member with a leader never
 //!    sends. Its higher term and index make them follow, even in versions that do not know these rules.
+//! 4. The recovered leader grants no new lease of an election while a lease of an old member runs there.
 
 #[cfg(test)]
 mod simulation;
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use raft::eraftpb::MessageType;
 
-use crate::bootstrap::{Fenced, Hello, KnownPeers};
+use crate::bootstrap::{Fenced, Hello, KnownPeers, SUPERSEDED_LEASES_MAX};
 use crate::generation::Generation;
 use crate::replica::{Replica, Status};
 use crate::wire::{Frame, Join};
-use crate::{Boottime, MemberId};
+use crate::{Boottime, ElectionDigest, MemberId};
 
 /// The knowledge of one process about the recoveries of its group.
 #[derive(Debug, Default)]
@@ -31,15 +35,19 @@ pub struct Recovery {
     has_had_leader: bool,
     /// Present while the member belongs to an earlier generation than `newest`.
     superseded: Option<Superseded>,
+    /// When the leases end that old members have announced.
+    old_leases: BTreeMap<(MemberId, ElectionDigest), Boottime>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Superseded {
     /// When the last lease expires that the member's own generation has granted.
     leases_end: Boottime,
-    /// Whether that generation had a quorum when it met the later one.
-    was_granting: bool,
+    /// When the member met the later generation.
+    since: Boottime,
 }
+
+// === impl Recovery ===
 
 impl Recovery {
     /// Returns why the member is fenced, and updates `own`, which the caller must send to the other members. Call this
@@ -65,17 +73,16 @@ impl Recovery {
             return Some(self.give_way(now, own, known, generation, replica));
         }
         self.superseded = None;
+        let log = own.log.get_or_insert_default();
+        log.superseded_leases.clear();
+        log.is_split = false;
+
+        self.await_old_leases(now, own, known, replica);
         self.newest = generation;
         if status.leads && generation.is_recovered() {
             self.admit_old_members(now, own, known, status, replica);
         }
         None
-    }
-
-    /// Whether this member belongs to a generation that could grant leases beside a later one.
-    #[must_use]
-    pub fn is_split(&self) -> bool {
-        self.superseded.is_some_and(|it| it.was_granting)
     }
 
     /// Whether the replica may receive this frame.
@@ -122,12 +129,9 @@ impl Recovery {
         generation: Generation,
         replica: &Replica,
     ) -> Fenced {
-        let superseded = *self.superseded.get_or_insert_with(|| Superseded {
-            leases_end: replica
-                .last_lease_end()
-                .filter(|_| self.has_had_leader)
-                .unwrap_or(now),
-            was_granting: own.may_grant(),
+        let superseded = *self.superseded.get_or_insert_with(|| {
+            let leases = self.has_had_leader.then(|| replica.remaining_leases(now));
+            Superseded::announce(now, own, leases.unwrap_or_default())
         });
 
         own.fencing.get_or_insert_default().rank = None;
@@ -136,6 +140,8 @@ impl Recovery {
         }
         let log = own.log.get_or_insert_default();
         log.superseded_token = log.superseded_token.max(replica.table().token_last());
+        log.superseded_leases
+            .retain(|(_, remaining)| now < superseded.since + *remaining);
 
         let is_successor = |hello: &Hello| {
             let is_later = hello
@@ -151,6 +157,29 @@ impl Recovery {
         } else {
             Fenced::Superseded
         }
+    }
+
+    /// Applies rule 4. The time counts on this member's clock, because the old member may freeze or disconnect.
+    fn await_old_leases(
+        &mut self,
+        now: Boottime,
+        own: &Hello,
+        known: &KnownPeers,
+        replica: &mut Replica,
+    ) {
+        let mut announced = BTreeMap::new();
+        for hello in known.group_members(own) {
+            for (election, remaining) in hello.log.iter().flat_map(|it| &it.superseded_leases) {
+                let key = (hello.id, *election);
+                let end = self.old_leases.get(&key).copied();
+                announced.insert(key, end.unwrap_or(now + *remaining));
+            }
+        }
+        self.old_leases.retain(|_, end| now < *end);
+        self.old_leases.append(&mut announced);
+
+        let running = self.old_leases.iter().filter(|(_, end)| now < **end);
+        replica.withhold(running.map(|((_, election), _)| *election).collect());
     }
 
     /// Applies rule 3 on the leader, and keeps its tokens above those of the old members.
@@ -179,6 +208,30 @@ impl Recovery {
                 };
                 replica.receive(now, hello.id, Frame::Join(join));
             }
+        }
+    }
+}
+
+// === impl Superseded ===
+
+impl Superseded {
+    /// Announces the leases of a member that has just met a later generation.
+    fn announce(
+        now: Boottime,
+        own: &mut Hello,
+        mut leases: Vec<(ElectionDigest, Duration)>,
+    ) -> Self {
+        leases.sort_by_key(|(_, remaining)| Reverse(*remaining));
+        leases.truncate(SUPERSEDED_LEASES_MAX);
+        let leases_end = leases.first().map_or(now, |(_, longest)| now + *longest);
+
+        let was_granting = own.may_grant();
+        let log = own.log.get_or_insert_default();
+        log.is_split = was_granting;
+        log.superseded_leases = leases;
+        Self {
+            leases_end,
+            since: now,
         }
     }
 }

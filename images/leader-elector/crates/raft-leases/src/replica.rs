@@ -33,7 +33,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft::eraftpb::{ConfState, MessageType, Snapshot};
@@ -45,7 +45,7 @@ use crate::pods::Pods;
 pub use crate::status::{Member, Status};
 use crate::store::{SavedState, Write};
 use crate::wire::{Frame, Proposal, RequestNumber};
-use crate::{Boottime, MemberId};
+use crate::{Boottime, ElectionDigest, MemberId};
 use batching::Batching;
 use bootstrap::first_write;
 #[cfg(any(test, feature = "simulation"))]
@@ -98,6 +98,8 @@ pub struct Replica {
     barrier: Option<RequestNumber>,
     /// Commands for the next log entry, if this member leads.
     incoming: Vec<Proposal>,
+    /// Elections in which a lease of a superseded generation is still running.
+    withheld_elections: BTreeSet<ElectionDigest>,
     batching: Batching,
     /// Whether the followers learn of the last entry's commit only with the next entry, or when `batching` ends.
     is_commit_deferred: bool,
@@ -204,6 +206,7 @@ impl Replica {
             last_contact: now,
             barrier: None,
             incoming: Vec::new(),
+            withheld_elections: BTreeSet::new(),
             batching: Batching::Idle,
             is_commit_deferred: false,
             membership_manager: MembershipManager::default(),

@@ -7,14 +7,14 @@ use sha2::{Digest, Sha256};
 
 use super::{
     ADDRESS_BYTES_MAX, FOUNDERS_MAX, FencingState, Founder, GROUP_NAME_BYTES_MAX, Group, GroupId,
-    Hello, Identity, LogState, PodState,
+    Hello, Identity, LogState, PodState, SUPERSEDED_LEASES_MAX,
 };
 use crate::codec::{CodecError, Reader, Writer};
 use crate::election::NAME_BYTES_MAX;
 use crate::generation::Generation;
 use crate::membership::MEMBERS_MAX;
 use crate::wire::PROTOCOL_VERSION;
-use crate::{FencingToken, MemberId};
+use crate::{ElectionDigest, FencingToken, MemberId};
 
 /// Begins the hashed data, so that no other use of SHA-256 gives the same value.
 const GROUP_DOMAIN: &[u8] = b"leader-elector group 1\0";
@@ -248,6 +248,11 @@ impl LogState {
             generation.write(writer);
         }
         writer.number(self.superseded_token.0);
+        writer.number(self.superseded_leases.len() as u64);
+        for (election, remaining) in &self.superseded_leases {
+            writer.number(election.0).duration(*remaining);
+        }
+        writer.flag(self.is_split);
 
         let silent = self.silent.iter().take(MEMBERS_MAX);
         writer.number(silent.len() as u64);
@@ -262,6 +267,10 @@ impl LogState {
         Ok(Self {
             generation: generation.transpose()?,
             superseded_token: FencingToken(reader.number()?),
+            superseded_leases: (0..reader.count(SUPERSEDED_LEASES_MAX)?)
+                .map(|_| Ok((ElectionDigest(reader.number()?), reader.duration()?)))
+                .collect::<Result<_, CodecError>>()?,
+            is_split: reader.flag()?,
             silent: (0..reader.count(MEMBERS_MAX)?)
                 .map(|_| reader.number().map(MemberId))
                 .collect::<Result<_, _>>()?,

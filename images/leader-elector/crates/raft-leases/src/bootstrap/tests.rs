@@ -275,6 +275,8 @@ fn a_hello_has_only_the_parts_that_its_receiver_can_read() {
         log: Some(LogState {
             generation: Some(Generation::of(1 << 50, 1 << 33)),
             superseded_token: FencingToken(9),
+            superseded_leases: vec![(ElectionDigest::of("jobs"), Duration::from_secs(3))],
+            is_split: true,
             silent: vec![MemberId(2)],
         }),
         ..fencing.clone()

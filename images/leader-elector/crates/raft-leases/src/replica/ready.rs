@@ -150,6 +150,7 @@ impl Replica {
             return;
         }
         self.incoming.extend(own_proposals);
+        self.drop_withheld_commands();
 
         let commit_index = self.node.raft.raft_log.committed;
         self.batching

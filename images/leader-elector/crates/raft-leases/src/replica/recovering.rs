@@ -1,4 +1,7 @@
-//! Computes the state of a member that continues alone, and tells the module `recovery` about the log.
+//! Computes the state of a member that continues alone, and carries out the rules of the module `recovery`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use raft::eraftpb::ConfState;
 
@@ -6,11 +9,11 @@ use super::bootstrap::start_from;
 use super::state::ReplicatedState;
 use super::{Member, Options, Replica};
 use crate::bootstrap::Group;
-use crate::election::Command;
+use crate::election::{Acquire, Command};
 use crate::generation::{Generation, INDEX_DISTANCE, recovery_base};
 use crate::store::Write;
 use crate::wire::{Proposal, RequestNumber};
-use crate::{Boottime, FencingToken, MemberId};
+use crate::{Boottime, ElectionDigest, FencingToken, MemberId};
 
 impl Replica {
     /// The state with which this member continues alone after a permanent loss of quorum. It has everything that this
@@ -60,12 +63,36 @@ impl Replica {
         (self.applied_index > 0).then(|| Generation::of(self.applied_term, self.applied_index))
     }
 
-    /// When the last known lease ends if none is renewed.
-    pub(crate) fn last_lease_end(&self) -> Option<Boottime> {
+    /// The time that each known lease has left if it is not renewed.
+    pub(crate) fn remaining_leases(&self, now: Boottime) -> Vec<(ElectionDigest, Duration)> {
         let elections = self.state.table.elections();
         elections
-            .filter_map(|(_, election)| self.lease_end(&election.held.as_ref()?.lease))
-            .max()
+            .filter_map(|(name, election)| {
+                let end = self.lease_end(&election.held.as_ref()?.lease)?;
+                Some((ElectionDigest::of(name), end.since(now)))
+            })
+            .collect()
+    }
+
+    /// Lets the leader grant no new lease of these elections. Their holders can still renew.
+    pub(crate) fn withhold(&mut self, elections: BTreeSet<ElectionDigest>) {
+        self.withheld_elections = elections;
+    }
+
+    /// Drops the commands that could grant a withheld election. Their senders repeat them.
+    pub(super) fn drop_withheld_commands(&mut self) {
+        if self.withheld_elections.is_empty() {
+            return;
+        }
+        self.incoming.retain(|proposal| match &proposal.command {
+            // The end of a lease grants the next one.
+            Command::Acquire(Acquire { election, .. })
+            | Command::Resign { election, .. }
+            | Command::Expire { election, .. } => !self
+                .withheld_elections
+                .contains(&ElectionDigest::of(election)),
+            Command::Init { .. } | Command::Renew { .. } => true,
+        });
     }
 
     /// Whether another member can be or become the leader of this one. A member without a leader may have missed new
