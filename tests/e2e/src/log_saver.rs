@@ -68,8 +68,13 @@ impl LogSaver {
     /// # Errors
     /// The web server is not running.
     pub fn written(&self) -> Result<String> {
-        const ALL: &str = "cd /logs && cat $(ls access.log.* | sort -t. -k3 -n) access.log";
-        docker(&["exec", &self.compose.container("web")?, "sh", "-c", ALL])
+        // The command fails if the log is rotated meanwhile, because its output would lack a file.
+        const ALL: &str = r#"cd /logs && names=$(ls) &&
+            cat $(ls access.log.* | sort -t. -k3 -n) access.log && [ "$names" = "$(ls)" ]"#;
+        let web = self.compose.container("web")?;
+        wait::until("a read between two rotations", SAVED_WITHIN, || {
+            Ok(docker(&["exec", &web, "sh", "-c", ALL]).ok())
+        })
     }
 
     /// Runs a command of log-sidecar in its container, and returns what it prints.
