@@ -195,12 +195,25 @@ fn an_old_majority_rejoins_whichever_version_has_recovered() {
     let old = old_binary();
     let current = Path::new(BINARY);
     for (recovering, returning) in [(current, &*old), (&*old, current)] {
+        if recovering == old && !can_recover(&old) {
+            continue;
+        }
         let (mut group, lease) = recovered_group(recovering, &[]);
         run_old_majority(&mut group, returning, r#"{"ttl_ms":2000}"#);
         group.launch(0);
         group.introduce();
         await_one_group(&group, &lease);
     }
+}
+
+/// The first release has no recovery.
+fn can_recover(binary: &Path) -> bool {
+    let mut group = Group::prepare(3, &[]);
+    (0..3).for_each(|number| group.launch_binary(binary, number));
+    group.introduce();
+    group.await_ready(0);
+    let response = http::post(group.member(0).admin, "/mgmt/v1/cluster/recover", "");
+    response.unwrap().status != 404
 }
 
 /// Sets a flag when it is dropped.
