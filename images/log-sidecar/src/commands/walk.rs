@@ -50,11 +50,11 @@ pub(super) struct Entry {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Need {
     Wanted,
-    /// Its timestamps are outside the window.
+    /// The timestamps are outside the window.
     Outside,
-    /// It has no timestamps.
+    /// There are no timestamps.
     Untimed,
-    /// It has no timestamps, and was uploaded after the window, which proves nothing.
+    /// There are no timestamps, and the upload came after the window, which proves nothing.
     Unjudged,
 }
 

@@ -70,7 +70,7 @@ const MACHINE_ERRORS: [Errno; 10] = [
     Errno::IO,
     Errno::CONNREFUSED,
 ];
-/// Those of these errors that may concern the files of one item only.
+/// The errors that may concern the files of one item only.
 const FILE_ERRORS: [Errno; 4] = [Errno::NOSPC, Errno::DQUOT, Errno::ROFS, Errno::ACCESS];
 
 /// An item, and all that its command needs.
