@@ -457,7 +457,7 @@ impl Twice {
 
 /// Converts a wall-clock time in `zone` to an instant. When summer time ends, one hour occurs twice. A log does
 /// not go far back in time, so the second occurrence is used if the first is well before the `previous` line.
-/// That guess decides the keys of objects. A search relies on `repeated_hour` instead.
+/// The chosen occurrence decides the keys of objects. A search relies on `repeated_hour` instead.
 fn instant(clock: DateTime, zone: &TimeZone, previous: Option<Timestamp>) -> Option<Timestamp> {
     let times = zone.to_ambiguous_timestamp(clock);
     let is_repeated = matches!(times.offset(), AmbiguousOffset::Fold { .. });

@@ -25,7 +25,7 @@ pub struct Remote {
     pub addressing: Addressing,
 }
 
-/// What the addresses of a URL's host stand for.
+/// Whether the addresses of a URL's host are separate replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Addressing {
     /// The configuration does not say. Any address is used.

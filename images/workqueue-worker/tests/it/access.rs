@@ -1,4 +1,4 @@
-//! What a client can see and cause with each token, and the setups of `security.md`.
+//! Tests the permissions of each token, and the setups of `security.md`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;

@@ -94,7 +94,7 @@ pub(super) fn ends_early(request: &Request<'_>, saved: &Saved) -> bool {
         && span.is_some_and(|span| window.ranges.iter().any(|it| span.latest < *it.end()))
 }
 
-/// What the seal of a generation proves about its records in the window.
+/// The evidence in the seal of a generation about its records in the window.
 pub(super) fn need(request: &Request<'_>, saved: &Saved) -> Need {
     let whole = Run {
         objects: 0..saved.objects.len(),

@@ -42,7 +42,7 @@ pub(crate) struct WorkerEntry {
     pub(crate) paused: bool,
 }
 
-/// What the thread of the queue knows about the workers.
+/// The state of the workers, as the queue's thread sees it.
 pub(super) struct WaitingWorkers {
     /// The name of each waiting worker, with the number of items that it would take.
     pub(super) claims: Vec<(WorkerName, u64)>,

@@ -17,7 +17,7 @@ const FILLED_DISKS_MAX: usize = 20;
 /// Maximum number of postponed items that the status names per stage.
 const NAMED_MAX: usize = 20;
 
-/// What the queue knows about a worker.
+/// The host, stages and latest activity of a worker.
 #[derive(Clone, Debug, Default)]
 pub struct WorkerProfile {
     /// Host name, if the worker has sent one.

@@ -217,7 +217,7 @@ impl Transaction<'_> {
             && fleet.may_fit_elsewhere(&item, self.now)
         {
             failure.verdict = Verdict::Postponed;
-            // That worker pauses, so another one gets the item.
+            // The worker with the full disk pauses, so another one gets the item.
             failure.after_ms.get_or_insert(0);
         }
         fleet.note_failure(&item, &failure, self.now);
