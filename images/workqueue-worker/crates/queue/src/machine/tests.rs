@@ -1,10 +1,13 @@
 mod byte_order;
 mod chaos;
+mod deps;
 mod edits;
 mod order;
 mod random_edits;
+mod rare_edits;
 mod replies;
 mod requeue;
+mod script;
 mod sharing;
 mod unattended;
 

@@ -13,6 +13,8 @@ pub(super) struct Project {
     pub(super) disk: BTreeMap<String, String>,
     /// The stage whose command fails, except for the input `a`.
     pub(super) failing: Option<StageName>,
+    /// The content of each stage's `deps`. A missing entry stands for 0.
+    pub(super) deps: BTreeMap<StageName, u64>,
     calls: usize,
 }
 
@@ -41,12 +43,20 @@ fn reduce(name: &str, needs: &[&str], on_dead: OnDead) -> Stage {
     }
 }
 
+/// Notes in a worker's copy of a stage which content its command has found in the `deps`.
+pub(super) fn read_deps(stage: &mut Stage, content: u64) {
+    if let Some(run) = stage.run.as_mut().filter(|run| !run.deps.is_empty()) {
+        run.env.insert("DEPS".to_owned(), content.to_string());
+    }
+}
+
 impl Project {
     pub(super) fn new(stages: &[Stage]) -> Self {
         Self {
             bench: Bench::new(stages),
             disk: BTreeMap::new(),
             failing: None,
+            deps: BTreeMap::new(),
             calls: 0,
         }
     }
@@ -60,6 +70,22 @@ impl Project {
         let reply = self.bench.ask(Request::Adopt(pipeline));
         self.bench.agrees();
         matches!(reply, Reply::Changed(_))
+    }
+
+    /// Tells the queue the content of the `deps`, if the pipeline has any.
+    pub(super) fn announce_deps(&mut self) {
+        let stages = self.bench.queue.pipeline.stages.iter();
+        let digests: BTreeMap<_, _> = stages
+            .filter(|stage| stage.run.iter().any(|run| !run.deps.is_empty()))
+            .map(|stage| (stage.name.clone(), self.deps_of(stage)))
+            .collect();
+        if !digests.is_empty() {
+            self.ask(ask::SetDeps(digests));
+        }
+    }
+
+    fn deps_of(&self, stage: &Stage) -> u64 {
+        self.deps.get(&stage.name).copied().unwrap_or(0)
     }
 
     fn ask<A: ask::Ask>(&mut self, request: A) -> A::Reply {
@@ -135,11 +161,14 @@ impl Project {
             return;
         };
         let numbers = item.files.iter().map(|file| file.size);
+        let deps = run.env.get("DEPS").map_or(0, |content| hash(content));
         let size = if run.command == ["sum"] {
-            numbers.fold(0, u64::wrapping_add)
+            // Each addition counts the `deps` once, so the sum does not depend on the intermediate steps.
+            let add = |sum: u64, number| sum.wrapping_add(number).wrapping_add(deps);
+            numbers.reduce(add).unwrap_or(0)
         } else {
             let origin = item.root.rsplit('>').next();
-            hash(&format!(
+            deps ^ hash(&format!(
                 "{:?}",
                 (&stage.name, &run.command, Vec::from_iter(numbers), origin)
             ))
@@ -190,7 +219,9 @@ impl Project {
         self.bench.now += Duration::from_millis(1);
         let item = self.bench.claim(1).pop()?;
         let pipeline = &self.bench.queue.pipeline;
-        let stage = pipeline[pipeline.position(&item.stage)?].clone();
+        let mut stage = pipeline[pipeline.position(&item.stage)?].clone();
+        let content = self.deps_of(&stage);
+        read_deps(&mut stage, content);
         Some((item, stage))
     }
 

@@ -1,14 +1,18 @@
 //! After random edits of the pipeline, also with unfinished and failed items, a call equals one on an empty queue.
-
-use std::time::Duration;
+//!
+//! A failed seed prints its script. Shorten that script, and add it to [`super::rare_edits`].
 
 use testing::rng::{Rng, seeds};
 
-use super::edits::{Project, step};
+use super::edits::step;
+use super::script::{Player, filter_out, pipeline_action, toggle_deps};
 use super::*;
 
 const NAMES: [&str; 6] = ["p", "q", "r", "s", "t", "u"];
-const INPUTS: [&[&str]; 4] = [&["a", "b"], &["a", "b"], &["a", "b", "c"], &["b"]];
+const INPUTS: [&str; 4] = ["a,b", "a,b", "a,b,c", "b"];
+
+/// A further change before each call. The function edits the stages, and returns the actions that edit files.
+type ExtraEdit = fn(&mut [Stage], &mut Rng) -> Vec<String>;
 
 fn edit(stages: &mut Vec<Stage>, rng: &mut Rng) {
     let at = rng.below(stages.len());
@@ -55,15 +59,11 @@ fn edit(stages: &mut Vec<Stage>, rng: &mut Rng) {
 fn change_kind(stage: &mut Stage, rng: &mut Rng) {
     let per = *rng.pick(&[Scope::Root, Scope::Run]);
     let on_dead = *rng.pick(&[OnDead::Wait, OnDead::Skip, OnDead::Fail]);
-    let when = Condition {
-        of: Property::Name,
-        not: true,
-        patterns: vec![(*rng.pick(&["a*", "*1"])).to_owned()],
-    };
+    let filter = filter_out(rng.pick::<&str>(&["a*", "*1"]));
     let run = stage.run.take().or(step(&stage.name, &[]).run);
     stage.concurrency = rng.one_in(4).then_some(1);
     (stage.kind, stage.run) = match rng.below(7) {
-        0 => (Kind::Filter(when), None),
+        0 => (filter, None),
         1 => (
             Kind::Gather {
                 per,
@@ -94,121 +94,95 @@ fn has_fan(stage: &Stage) -> bool {
     matches!(stage.kind, Kind::Gather { fan: Some(_), .. })
 }
 
-/// The files of a run from scratch. `None` if they depend on timing, because two items have the same output.
-fn from_scratch(stages: &[Stage], inputs: &[&str]) -> Option<BTreeMap<String, String>> {
-    let mut project = Project::new(stages);
-    project.call(inputs, None);
-    let has_conflict = project
-        .known(inputs)
-        .iter()
-        .any(|it| it.replaced + it.cancelled > 0);
-    (!has_conflict).then_some(project.disk)
-}
-
-fn describe(stages: &[Stage]) {
-    eprintln!("pipeline:");
-    for Stage {
-        name,
-        needs,
-        kind,
-        run,
-        ..
-    } in stages
-    {
-        let needs: Vec<_> = needs.iter().map(|it| &it.stage).collect();
-        eprintln!(
-            "  {name} {needs:?} {kind:?} {:?}",
-            run.as_ref().map(|it| &it.command)
-        );
+/// Adds and removes `deps`, and changes their content. There are few contents, so that earlier ones return.
+fn edit_deps(stages: &mut [Stage], rng: &mut Rng) -> Vec<String> {
+    if rng.one_in(2) {
+        toggle_deps(&mut stages[rng.below(stages.len())]);
     }
+    (0..rng.below(5))
+        .map(|_| format!("write {} {}", rng.pick(stages).name, rng.below(2)))
+        .collect()
 }
 
-fn check(seed: u64) {
+/// The actions of a call, which is either interrupted or checked.
+fn call(player: &Player, inputs: &str, seed: u64, rng: &mut Rng) -> Vec<String> {
+    let mut actions = vec![format!("work {}", rng.below(3))];
+    if rng.one_in(5) {
+        let from = &rng.pick(&player.stages).name;
+        actions.push(format!("submit {inputs} from {from}"));
+    } else {
+        actions.push(format!("submit {inputs}"));
+    }
+    if player.has_running_command() {
+        actions.push("report".to_owned());
+    }
+
+    if rng.one_in(3) {
+        if rng.one_in(2) {
+            let failing = &rng.pick(&player.stages).name;
+            actions.push(format!("work {} failing {failing}", rng.below(9)));
+        } else {
+            actions.push(format!("work {}", rng.below(9)));
+        }
+        actions.push("claim".to_owned());
+        return actions;
+    }
+
+    actions.push("check".to_owned());
+    if seed.is_multiple_of(3) {
+        actions.push("forget-replaced".to_owned());
+    }
+    if rng.one_in(8) {
+        actions.push(format!("expire {}", rng.below(30)));
+    }
+    actions
+}
+
+/// Generates a script call by call, because the next edit depends on whether the queue has accepted the last one.
+fn check(seed: u64, extra_edit: ExtraEdit) {
     eprintln!("TEST_SEED={seed}");
     let mut rng = Rng::new(seed);
-    let mut history = vec![vec![step("p", &[]), step("q", &[]), step("r", &["q"])]];
-    let mut project = Project::new(&history[0]);
-    let mut running = None;
+    let mut player = Player::start("pipeline p; q; r needs=q");
+    if seed.is_multiple_of(2) {
+        player.play("discard-unfinished");
+    }
+
+    let mut history = vec![player.stages.clone()];
     for _ in 0..12 {
         let back = if rng.one_in(4) { 2 } else { 1 };
         let mut stages = history[history.len().saturating_sub(back)].clone();
         for _ in 0..rng.below(3) {
             edit(&mut stages, &mut rng);
         }
+        player.play(&extra_edit(&mut stages, &mut rng).join("\n"));
         let inputs = *rng.pick(&INPUTS);
-        let Some(expected) = from_scratch(&stages, inputs) else {
-            continue;
-        };
-        describe(&stages);
-        if !project.edit(&stages, seed.is_multiple_of(2)) {
-            eprintln!("refused");
-            project.work(usize::MAX);
+        if player.run_from_scratch(&stages, inputs).is_none() {
             continue;
         }
-        history.push(stages.clone());
-        eprintln!("before the call: {:?}", project.work(rng.below(3)));
 
-        let from = rng.one_in(5).then(|| rng.pick(&stages).name.as_str());
-        eprintln!("call with {inputs:?} from {from:?}");
-        project.submit(inputs, from);
-        if let Some((item, stage)) = running.take() {
-            project.execute(&item, &stage);
-        }
-        if rng.one_in(3) {
-            project.failing = rng.one_in(2).then(|| rng.pick(&stages).name.clone());
-            let ran = project.work(rng.below(9));
-            eprintln!(
-                "interrupted after {ran:?}; failing: {:?}",
-                project.failing.take()
-            );
-            running = project.claim();
+        player.play(&pipeline_action(&stages));
+        let is_refused = player.stages != stages;
+        if is_refused {
+            player.play("work");
             continue;
         }
-        finish(&mut project, inputs, &expected);
-        if seed.is_multiple_of(3) {
-            project.bench.ask(Request::ForgetReplaced(Duration::ZERO));
-            assert_eq!(project.call(inputs, None), [""; 0]);
-        }
-        if rng.one_in(8) {
-            eprintln!("expiry");
-            project
-                .bench
-                .ask(Request::Forget(Duration::from_millis(rng.below(30) as u64)));
-        }
+        history.push(stages);
+        player.play(&call(&player, inputs, seed, &mut rng).join("\n"));
     }
 }
 
-fn finish(project: &mut Project, inputs: &[&str], expected: &BTreeMap<String, String>) {
-    eprintln!("ran {:?}", project.work(usize::MAX));
-    project.bench.ask(Request::Requeue(Choice::default()));
-    eprintln!("retried {:?}", project.work(usize::MAX));
-    let stale: Vec<_> = project
-        .known(inputs)
-        .into_iter()
-        .flat_map(|it| it.stale)
-        .collect();
-    assert_eq!(stale, []);
-
-    let mut outputs = project.disk.clone();
-    outputs.retain(|name, _| expected.contains_key(name));
-    assert_eq!(outputs, *expected);
-    assert_eq!(project.call(inputs, None), [""; 0]);
-    for name in project.left_over(inputs) {
-        assert!(!expected.contains_key(&name), "{name} is needed");
-    }
-}
-
-#[test]
-fn a_rerun_equals_a_run_from_scratch() {
-    let fails = |seed: &u64| std::panic::catch_unwind(|| check(*seed)).is_err();
+fn check_seeds(extra_edit: ExtraEdit) {
+    let fails = |seed: &u64| std::panic::catch_unwind(|| check(*seed, extra_edit)).is_err();
     let failed_seeds: Vec<u64> = seeds(20).filter(fails).collect();
     assert_eq!(failed_seeds, [0; 0]);
 }
 
 #[test]
-fn rare_sequences_equal_a_run_from_scratch() {
-    // A discarded round, a cancelled last round, a follower with the id of an old item, and a retried old `reduce`.
-    [68, 476, 500, 675].into_iter().for_each(check);
-    // Unfinished work in a stage that becomes a `reduce`, or stops being one.
-    [209, 468, 732, 855, 881].into_iter().for_each(check);
+fn a_rerun_equals_a_run_from_scratch() {
+    check_seeds(|_, _| Vec::new());
+}
+
+#[test]
+fn a_rerun_after_edits_of_deps_equals_a_run_from_scratch() {
+    check_seeds(edit_deps);
 }
