@@ -2,6 +2,7 @@
 //!
 //! - [`pids`] lists the processes in `/proc`, and [`Stat`] describes one process or thread.
 //! - [`Cgroup`] reads the limits and counters of this process's cgroup, and [`memory_bytes`] its memory limit.
+//! - [`MountTable`] lists the mounts that this process sees.
 //! - [`own_binary`] copies the image's binary into another container, and starts it again as a supervisor.
 //! - [`descendants`] finds and kills all processes that a command has started.
 
@@ -11,10 +12,12 @@ mod cgroup;
 pub mod descendants;
 mod list;
 mod memory;
+mod mounts;
 pub mod own_binary;
 mod stat;
 
 pub use cgroup::Cgroup;
 pub use list::{is_own_namespace, pids};
 pub use memory::{machine_memory_bytes, memory_bytes, oom_kills};
+pub use mounts::{Mount, MountTable};
 pub use stat::Stat;
