@@ -29,6 +29,7 @@ mod inputs;
 mod print;
 mod protocol;
 mod rerun;
+mod side_files;
 mod storage;
 
 use management::Image;

@@ -12,13 +12,12 @@ use queue::{Item, ItemId};
 
 use crate::inputs::fingerprint::{Digest, Fingerprint};
 use crate::inputs::walk::Stamp;
-
-/// File in the state directory. Each line has a fingerprint, a plain id and the id of the item, separated by tabs.
-const FILE: &str = "edited-inputs";
+use crate::side_files;
 
 /// The last edit of each input, by its plain id, which covers only name, size, time and command.
 #[derive(Default)]
 pub(crate) struct OwnEdits {
+    /// Each line of this file has a fingerprint, a plain id and the id of the item, separated by tabs.
     path: PathBuf,
     edits: HashMap<ItemId, Edit>,
 }
@@ -31,7 +30,7 @@ pub(super) struct Edit {
 
 impl OwnEdits {
     pub(crate) fn load(state: &Path) -> Result<Self> {
-        let path = state.join(FILE);
+        let path = state.join(side_files::EDITED_INPUTS);
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             bytes => bytes.with_context(|| format!("reading {} failed", path.display()))?,

@@ -15,6 +15,7 @@ use crate::rerun::cancel_others;
 use crate::rerun::obsolete::{Examined, Obsolete};
 use crate::rerun::requests::{for_each, select, small_pages};
 use crate::server::broker::Broker;
+use crate::side_files;
 
 /// Cancels the unfinished items of inputs that are gone, have changed, or were for another command.
 pub(crate) async fn forget_others(planned: &[Planned], broker: &Broker) -> Result<()> {
@@ -51,7 +52,7 @@ pub(crate) fn compare_with_known(
 /// Since when all calls have had this command line, in milliseconds since 1970. Users run several commands into one
 /// directory, and the outputs of another command are not obsolete.
 pub(crate) fn command_since(each: &Each, state: &Path, now: WallMs) -> Result<WallMs> {
-    let path = state.join("command");
+    let path = state.join(side_files::COMMAND_SINCE);
     let prefix = format!("{:016x} ", hash(&each.command_in_ids));
     let text = fs::read_to_string(&path).unwrap_or_default();
     if let Some(Ok(since_ms)) = text.strip_prefix(&prefix).map(str::parse) {

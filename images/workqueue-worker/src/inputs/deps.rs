@@ -16,11 +16,7 @@ use queue::pipeline::{DepDigests, Pipeline, Stage};
 use super::digest_cache::DigestCache;
 use super::fingerprint::{Digest, Fingerprint};
 use super::walk::{FileStatus, Stamp};
-
-/// File in the state directory with the fingerprints.
-const CACHE: &str = "dep-fingerprints";
-/// Directory in the state directory. Its files are named by the digests under which results of other content may be stored.
-const RETIRED: &str = "retired-deps";
+use crate::side_files;
 
 /// For each stage with `deps`: the digests of the files, by their encoded names.
 pub(crate) type Manifest = BTreeMap<StageName, BTreeMap<String, String>>;
@@ -64,7 +60,7 @@ impl Deps {
     pub(crate) fn read(pipeline: &Pipeline, state: &Path) -> Result<Self> {
         // A missing file is reported before a large one is read.
         let found: Vec<_> = pipeline.stages.iter().map(find).collect::<Result<_, _>>()?;
-        let mut cache = DigestCache::load(state.join(CACHE));
+        let mut cache = DigestCache::load(state.join(side_files::DEP_FINGERPRINTS));
         // Several stages may list the same file.
         let mut seen = HashMap::new();
         let mut fingerprint_of = |path: &Path| {
@@ -154,7 +150,7 @@ impl StageDeps {
         let mut digest = hash(&lines.join("\n"));
         let marker = |digest| {
             state
-                .join(RETIRED)
+                .join(side_files::RETIRED_DEPS)
                 .join(format!("{:016x}-{digest:016x}", hash(&stage.name)))
         };
         while marker(digest).exists() {

@@ -16,9 +16,8 @@ use crate::clock;
 use crate::inputs::digest_cache::DigestCache;
 use crate::inputs::walk::FileStatus;
 use crate::print::{count, explain};
+use crate::side_files;
 
-/// File in the state directory with the digests of outputs that were copied or touched.
-const CACHE: &str = "output-fingerprints";
 /// File times lag behind the clock by up to a tick of the kernel.
 const TICK: Duration = Duration::from_millis(10);
 
@@ -86,7 +85,7 @@ impl OutputCheck {
     /// Names the examined outputs that differ from their records. Digests are cached in the directory `state`.
     pub(crate) async fn report(&self, queue: &impl Queue, state: Option<&Path>) -> Result<()> {
         let mut cache = state
-            .map(|state| DigestCache::load(state.join(CACHE)))
+            .map(|state| DigestCache::load(state.join(side_files::OUTPUT_FINGERPRINTS)))
             .unwrap_or_default();
         let mut changed = BTreeSet::new();
         for touched in self.touched.chunks(IDS_MAX) {

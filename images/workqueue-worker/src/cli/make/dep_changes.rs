@@ -10,8 +10,8 @@ use queue::name::decoded_path;
 
 use crate::inputs::deps::Manifest;
 use crate::print::{count, printable};
+use crate::side_files;
 
-const FILE: &str = "deps.json";
 /// Maximum number of files that one reason names.
 const NAMED_MAX: usize = 5;
 
@@ -20,7 +20,7 @@ pub(super) type DepChanges = BTreeMap<StageName, String>;
 
 /// Stores the manifest of this call, and compares it with the previous one.
 pub(super) fn replace_manifest(state: &Path, manifest: &Manifest) -> Result<DepChanges> {
-    let path = state.join(FILE);
+    let path = state.join(side_files::DEP_MANIFEST);
     // Only messages depend on this file.
     let mut previous: Manifest =
         serde_json::from_slice(&fs::read(&path).unwrap_or_default()).unwrap_or_default();

@@ -8,14 +8,12 @@ use queue::name::hash;
 
 use crate::cli::inputs::{Input, Origin};
 use crate::inputs::digest_cache::DigestCache;
-
-/// File with one fingerprint per line.
-const CACHE: &str = "fingerprints";
+use crate::side_files;
 
 /// Replaces the ids and sources of the inputs by ones that are the same in every checkout.
 pub(super) fn identify(files: &mut [Input], state: &Path) -> Result<()> {
     let total = files.len();
-    let mut cache = DigestCache::load(state.join(CACHE));
+    let mut cache = DigestCache::load(state.join(side_files::INPUT_FINGERPRINTS));
     let mut occurrences: HashMap<u64, u64> = HashMap::with_capacity(total);
     let mut progress = management::Progress::new("inputs compared", total);
 

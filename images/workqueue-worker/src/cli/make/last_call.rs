@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cli::inputs::Input;
 use crate::cli::wait::Tally;
+use crate::side_files;
 
 /// The file that describes the last call. It has content only while no later call has changed the queue.
 pub(super) struct LastCall {
@@ -47,7 +48,7 @@ impl LastCall {
             input.identity.hash(&mut hasher);
         }
         Self {
-            path: state.join("last-call.json"),
+            path: state.join(side_files::LAST_CALL),
             key: hasher.finish(),
         }
     }

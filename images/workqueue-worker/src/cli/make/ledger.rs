@@ -16,11 +16,10 @@ use crate::cli::inputs::{Input, Origin};
 use crate::rerun::obsolete::Obsolete;
 use crate::rerun::protected::parent_of;
 use crate::rerun::requests::Queue;
-
-/// File in the state directory with one [`Entry`] per line.
-const FILE: &str = "inputs";
+use crate::side_files;
 
 pub(super) struct Ledger {
+    /// File with one [`Entry`] per line.
     path: PathBuf,
     /// The current directory, without symlinks. Paths below it are relative, so that the project may be moved.
     project: PathBuf,
@@ -54,7 +53,7 @@ impl Ledger {
     pub(super) fn open(state: &Path, variant: String, files: &mut [Input]) -> Result<Self> {
         let project = std::env::current_dir().context("reading the current directory failed")?;
         let ledger = Self {
-            path: state.join(FILE),
+            path: state.join(side_files::INPUT_LEDGER),
             project,
             variant,
         };
