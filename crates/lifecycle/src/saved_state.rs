@@ -404,12 +404,10 @@ fn replace(path: &Path, image: &Image, state: &dyn SavedState) -> anyhow::Result
             .mode(0o600)
             .open(&new_path)?;
         let report = file::write(&mut file, u64::MAX, image, state)?;
-        file.sync_all()?;
         if report.is_empty {
             keep_before_empty(path, image)?;
         }
-        fs::rename(&new_path, path)?;
-        dir.sync_all()?;
+        durable_files::replace(file, &new_path, path)?;
         Ok(report)
     };
     write().inspect_err(|_| drop(fs::remove_file(&new_path)))

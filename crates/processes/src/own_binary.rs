@@ -61,7 +61,7 @@ fn replace(binary: &Path, directory: &Path, target: &Path) -> std::io::Result<()
     let _ = fs::remove_file(&part);
     fs::copy(binary, &part)?;
     fs::set_permissions(&part, fs::Permissions::from_mode(0o755))?;
-    fs::rename(part, target)
+    durable_files::replace(fs::File::open(&part)?, &part, target)
 }
 
 /// A path from which this binary can be started or copied. Without `/proc`, only its name is known.

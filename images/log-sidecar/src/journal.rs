@@ -127,10 +127,7 @@ impl Medium for StateDir {
         let length = file.metadata()?.len();
         // Some file systems cannot reserve space, and some disks are full already.
         let _ = fallocate(&file, FallocateFlags::KEEP_SIZE, length, RESERVED_BYTES);
-        file.sync_all()?;
-        fs::rename(&new_path, self.path.join(JOURNAL))?;
-        // Without syncing the directory, the old journal could be back after a power failure.
-        File::open(&self.path)?.sync_all()?;
+        durable_files::replace(file, &new_path, &self.path.join(JOURNAL))?;
         *self.file.lock() = Arc::new(File::options().append(true).open(self.path.join(JOURNAL))?);
         Ok(())
     }

@@ -93,8 +93,8 @@ impl Output {
             return Ok(());
         };
         self.file
-            .sync_all()
-            .and_then(|()| fs::rename(part, &self.path))
+            .try_clone()
+            .and_then(|file| durable_files::replace(file, part, &self.path))
             .map_err(|error| failed(&self.path, &error))?;
         self.part = None;
         note(&format!("wrote {}", self.path.display()));

@@ -1,6 +1,6 @@
 //! Writes a whole queue to a file, and reads it from there: to move it to another store, or as a backup.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -28,10 +28,8 @@ pub(crate) fn export(path: &Path, args: &Args) -> Result<ExitCode> {
         Some(_) => {}
     }
 
-    let part = part_of(path);
     let failed = || format!("exporting the queue to {} failed", path.display());
-    let items = write_file(&mut store, &part).with_context(failed)?;
-    fs::rename(&part, path).with_context(failed)?;
+    let items = write_file(&mut store, path).with_context(failed)?;
     print::result(format!("items={items}"))?;
     Ok(ExitCode::SUCCESS)
 }
@@ -92,9 +90,10 @@ fn part_of(path: &Path) -> PathBuf {
 
 /// Writes all records to a new file, and returns the number of items.
 fn write_file(store: &mut QueueStore, path: &Path) -> Result<u64> {
-    let file = File::create(path)?;
+    let part = part_of(path);
+    let file = File::create(&part)?;
     let mut output = BufWriter::new(file);
     let items = checksum::write(&mut output, |output| export::write(store, output, &|| {}))?;
-    output.into_inner()?.sync_all()?;
+    durable_files::replace(output.into_inner()?, &part, path)?;
     Ok(items)
 }

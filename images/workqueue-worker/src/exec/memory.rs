@@ -190,7 +190,8 @@ impl MemoryNote {
         serde_json::from_slice(&text).unwrap_or_default()
     }
 
-    /// Replaces the note in one step, because the process may be killed at any time.
+    /// Replaces the note in one step, because the process may be killed at any time. The note is not synced, because
+    /// it changes with the running items, and explains only a kill at the memory limit.
     fn write(&self, attempts: &Path) -> io::Result<()> {
         let new = attempts.join("memory.json.new");
         fs::write(&new, serde_json::to_vec(self)?)?;

@@ -15,6 +15,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use durable_files::sync_dir;
 use queue::records::{Record, Records};
 use redb::backends::FileBackend;
 use redb::{
@@ -336,11 +337,6 @@ fn discard_unfinished(database: &File) -> io::Result<()> {
         database.set_len(0)?;
     }
     Ok(())
-}
-
-/// Waits until the names of new files are on the disk. Without them, the files would be lost in a power failure.
-fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
 }
 
 /// Opens a file that only its owner may read. Creates the file if it is missing.

@@ -43,8 +43,7 @@ fn write_file(copy: &mut Disk, path: &Path, still_alive: &dyn Fn()) -> Result<u6
         copy.write(|records| Pieces::new(records)?.scan(from, LAST_KEY, CHUNK))
     };
     let items = stream::write(scan, &mut output)?;
-    output.into_inner()?.sync_all()?;
-    fs::rename(&part, path)?;
+    durable_files::replace(output.into_inner()?, &part, path)?;
     Ok(items)
 }
 

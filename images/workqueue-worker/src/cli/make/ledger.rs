@@ -231,7 +231,7 @@ impl Ledger {
     ) -> Result<()> {
         let new_path = self.path.with_extension("new");
         self.write_to(&new_path, keep, added)
-            .and_then(|()| fs::rename(&new_path, &self.path))
+            .and_then(|file| durable_files::replace(file, &new_path, &self.path))
             .with_context(|| format!("writing {} failed", self.path.display()))
     }
 
@@ -240,7 +240,7 @@ impl Ledger {
         path: &Path,
         keep: impl Fn(&mut Entry) -> bool,
         added: impl Iterator<Item = Entry>,
-    ) -> io::Result<()> {
+    ) -> io::Result<File> {
         let mut file = BufWriter::new(File::create(path)?);
         for entry in self.entries()? {
             let mut entry = entry?;
@@ -251,7 +251,7 @@ impl Ledger {
         for entry in added {
             entry.write(&mut file)?;
         }
-        file.into_inner()?.sync_all()
+        Ok(file.into_inner()?)
     }
 }
 

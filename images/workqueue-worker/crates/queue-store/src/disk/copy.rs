@@ -6,12 +6,12 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use durable_files::sync_dir;
 use redb::backends::FileBackend;
 use redb::{Builder, ReadableTable, StorageBackend};
 
 use super::{
     CACHE_BYTES, Disk, LOG_BYTES_MAX, META, OpenFiles, Recent, begin, check_format, open_file,
-    sync_dir,
 };
 use crate::wal::Wal;
 
@@ -56,9 +56,8 @@ impl Disk {
         self.open = Some(files.commit()?);
 
         let path = dir.join(COPY_FILE);
-        File::open(&path)?.sync_all()?;
-        fs::rename(&path, dir.join(SAVED_FILE))?;
-        Ok(sync_dir(dir)?)
+        durable_files::replace(File::open(&path)?, &path, &dir.join(SAVED_FILE))?;
+        Ok(())
     }
 
     /// Opens the copy that an earlier process has saved in this directory, and returns it with its label.
