@@ -157,7 +157,8 @@ fn add_shards(
         }
 
         let responses = counters.responses.load(Relaxed);
-        let miss = counters.outcomes.assess();
+        let partial = counters.completeness.assess();
+        let miss = counters.outcomes.assess().or(partial);
         let (level, state) = if replicas.is_empty() {
             (Level::Trouble, "has no known address".to_owned())
         } else if let Some(miss) = &miss {

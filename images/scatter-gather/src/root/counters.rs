@@ -14,6 +14,7 @@ pub(crate) const REPAIR_LEAVES: &str =
     "start or repair the shard's leaves, or correct the route's `leaf`";
 pub(super) const RAISE_TIMEOUT: &str =
     "find out why the leaves are slow, or raise the route's `timeout`";
+pub(super) const RENEW_KEYS: &str = "put keys that the leaves accept for these requests into the route's `header-files`, and reload";
 
 /// Numbers since the route was loaded.
 #[derive(Default)]
@@ -60,6 +61,8 @@ pub(crate) struct ShardCounters {
     /// soon as its policy cannot be met, so the lack of a recorded failure does not show that a shard works.
     pub(crate) is_confirmed: AtomicBool,
     pub(crate) outcomes: Outcomes,
+    /// Which of the successful responses were complete, and which were partial.
+    pub(crate) completeness: Outcomes,
 }
 
 fn is_refusal(record: &Record) -> bool {
@@ -69,6 +72,31 @@ fn is_refusal(record: &Record) -> bool {
 // === impl ShardCounters ===
 
 impl ShardCounters {
+    fn count_completeness(&self, record: &Record) {
+        if !record.partial {
+            return self.completeness.succeed();
+        }
+        let (reason, remedy) = match &record.error {
+            Some(error) => (
+                error.as_str(),
+                "make the leaf send Content-Length or chunked encoding",
+            ),
+            None => (
+                "the leaf marked its response as partial",
+                "check the leaf's own timeout and data, and `partial` in the route's `leaf`",
+            ),
+        };
+        self.completeness
+            .record(Setback::Minor, "sent a partial response", reason, remedy);
+    }
+
+    fn count_rejected_key(&self, record: &Record) {
+        let reason = record.error.as_deref().unwrap_or_default();
+        self.failures.fetch_add(1, Relaxed);
+        self.outcomes
+            .record(Setback::Failed, "failed", reason, RENEW_KEYS);
+    }
+
     fn count_miss(&self, record: &Record, timeout: Setback) {
         let reason = record.error.as_deref().unwrap_or_default();
         if record.status == Status::Timeout {
@@ -111,14 +139,20 @@ impl Counters {
         declined: Option<u16>,
         timeout: Setback,
         is_lookup: bool,
+        rejects_own_key: impl Fn(u16) -> bool,
     ) {
+        let is_key_rejected = |record: &Record| record.http.is_some_and(&rejects_own_key);
         // If another shard has accepted the same query, the query is not to blame.
         let is_accepted = records.iter().any(|record| record.status == Status::Ok);
         let is_declined = |record: &Record| {
             let is_client_error = matches!(record.http.or(declined), Some(status @ 400..500) if status != 408 && status != 429);
-            record.status == Status::Failed && is_client_error && !is_accepted
+            record.status == Status::Failed
+                && is_client_error
+                && !is_accepted
+                && !is_key_rejected(record)
         };
         let is_miss = |record: &Record| match record.status {
+            Status::Failed if is_key_rejected(record) => true,
             Status::Failed if is_refusal(record) => is_accepted && !is_lookup,
             Status::Failed => !is_declined(record),
             Status::Timeout | Status::Rejected | Status::TooLarge => true,
@@ -144,11 +178,14 @@ impl Counters {
             if has_responded {
                 shard.responses.fetch_add(1, Relaxed);
                 shard.outcomes.succeed();
+                shard.count_completeness(record);
                 shard.took_us.fetch_add(micros(record.took), Relaxed);
                 let omitted_bytes: usize = record.omitted.iter().map(|list| list.bytes).sum();
                 self.bytes
                     .fetch_add((record.body.len() + omitted_bytes) as u64, Relaxed);
                 latencies.push((record.took, record.shard));
+            } else if is_key_rejected(record) {
+                shard.count_rejected_key(record);
             } else if is_miss(record) {
                 shard.count_miss(record, timeout);
             }

@@ -222,7 +222,7 @@ impl Gathered {
             let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_REQUEST);
             let mut response = typed(&first.kind, first.body.clone());
             response.headers_mut().extend(first.headers.clone());
-            let detail = "all leaves refused the request";
+            let detail = format!("all leaves refused the request with status {status}");
             let error = ErrorResponse::new(status, ErrorCode::Declined, detail);
             return ErrorResponse {
                 leaf_response: Some(Box::new(response)),

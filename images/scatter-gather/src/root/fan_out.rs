@@ -304,6 +304,7 @@ impl<'a> OpenRequest<'a> {
             declined,
             self.plan.timeout_setback(),
             self.plan.is_lookup(),
+            |status| self.plan.rejects_own_key(status),
         );
         if enough {
             served.remember_success(&self.plan.request.method);

@@ -90,6 +90,17 @@ impl Plan<'_> {
             || matches!(self.builtin(), Some(Builtin::First))
     }
 
+    /// Whether a leaf's status rejects a key from `header-files`. If the leaf also gets the client's own
+    /// `Authorization`, the status may concern that header instead.
+    pub(super) fn rejects_own_key(&self, status: u16) -> bool {
+        let Some(fixed) = self.served.route.leaf.fixed_headers.first() else {
+            return false;
+        };
+        let has_key_of_client = self.request.headers.contains_key(header::AUTHORIZATION)
+            && !fixed.contains_key(header::AUTHORIZATION);
+        matches!(status, 401 | 403) && !has_key_of_client
+    }
+
     /// How serious a timeout of this request is. A client may have allowed less time than healthy leaves need.
     pub(super) fn timeout_setback(&self) -> Setback {
         if self.timeout < self.served.route.timeout {

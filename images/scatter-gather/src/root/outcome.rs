@@ -9,7 +9,7 @@ use http_body_util::BodyExt;
 use management::outcomes::Setback;
 
 use super::ServedRoute;
-use super::counters::{Counters, RAISE_TIMEOUT};
+use super::counters::{Counters, RAISE_TIMEOUT, RENEW_KEYS};
 use super::error_response::{ErrorCode, ErrorResponse};
 use super::leaf_request::Plan;
 
@@ -42,9 +42,10 @@ impl Drop for Forwarding {
 /// Counts a request that ends with an error of this process, or with the refusal of all leaves.
 pub(super) fn count_error(plan: &Plan<'_>, error: &ErrorResponse) {
     let counters = &plan.served.counters;
+    let is_key_rejected = plan.rejects_own_key(error.status.as_u16());
     let setback = match error.code {
         ErrorCode::MergeTimeout | ErrorCode::LeavesLate => plan.timeout_setback(),
-        ErrorCode::Declined => Setback::Declined,
+        ErrorCode::Declined if !is_key_rejected => Setback::Declined,
         _ => Setback::Failed,
     };
     if let ErrorCode::MergeFailed | ErrorCode::MergeTimeout | ErrorCode::Busy = error.code {
@@ -52,6 +53,7 @@ pub(super) fn count_error(plan: &Plan<'_>, error: &ErrorResponse) {
     }
     counters.failed.fetch_add(1, Relaxed);
     let (event, remedy) = match error.code {
+        ErrorCode::Declined if is_key_rejected => ("a request failed", RENEW_KEYS),
         ErrorCode::Declined => (
             "the leaves decline nearly all requests, the last one",
             "check the clients' queries, the leaves' data, and the route's `leaf`",

@@ -110,3 +110,105 @@ fn each_shard_gets_its_own_key_which_no_status_shows() {
     .unwrap();
     assert!(root.get("/").text().contains("rotated"));
 }
+
+#[test]
+fn a_shard_with_other_columns_fails() {
+    // Each case has the responses of the shards, the result, and the number of failed shards.
+    const CASES: [([&str; 3], &str, usize); 9] = [
+        (
+            ["b,a\n2,1\n", "a,b\n3,4\n", "a,b\n5,6\n"],
+            "a,b\n3,4\n5,6\n",
+            1,
+        ),
+        (["", "a,b\n3,4\n", "b,a\n6,5\n"], "a,b\n3,4\n", 1),
+        (["a,b\n", "a,b", "\"a,b\"\n5\n"], "a,b\n", 1),
+        (["\n", "a\n1\n", "a\n2"], "a\n1\n2\n", 0),
+        (["\u{feff}", " \r\n", "a\n1\n"], "a\n1\n", 0),
+        (
+            ["a\n1\n", "\u{feff}a\r\n2\r\n", "a\r3\r"],
+            "a\n1\n2\r\n3\r\n",
+            0,
+        ),
+        (["a\n1\n", "\"a\"\n2\n", "\na\n\n3\n"], "a\n1\n2\n\n3\n", 0),
+        (["\"a\n1\n"; 3], "\"a\n1\n1\n1\n", 0),
+        (["\n"; 3], "\n", 0),
+    ];
+    for kind in ["text/csv", "application/octet-stream"] {
+        let leaf = Server::streaming(move |request, stream| {
+            let case: usize = request.path.rsplit('=').next().unwrap().parse().unwrap();
+            let shard: usize = request.header("scatter-shard").unwrap().parse().unwrap();
+            respond(
+                stream,
+                200,
+                &format!("Content-Type: {kind}\r\n"),
+                CASES[case].0[shard],
+            )
+        });
+        let route = format!(
+            "shards: 3, leaf: {{url: 'http://{}'}}, merge: concat, table-header: true",
+            leaf.address
+        );
+        let root = Root::start(&[
+            &format!("path: /all, {route}"),
+            &format!("path: /some, policy: best-effort, {route}"),
+        ]);
+        for (case, (_, expected, failed)) in CASES.into_iter().enumerate() {
+            let response = root.get(&format!("/some?case={case}"));
+            assert_eq!(response.text(), expected, "{case}");
+            let coverage = response.header("scatter-coverage").unwrap();
+            assert!(coverage.contains(&format!("failed={failed}")), "{case}");
+        }
+        let response = root.get("/all?case=0");
+        assert_eq!(response.status, 502);
+        assert!(response.text().contains("the columns `b,a`"));
+    }
+}
+
+#[test]
+fn a_rejected_key_is_trouble_unless_it_may_be_that_of_the_client() {
+    let key = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&key, "expired").unwrap();
+    let own_key = [("Authorization", "client")];
+    for (name, status, headers, level) in [
+        ("authorization", 401, &own_key[..], "trouble"),
+        ("x-api-key", 403, &[], "trouble"),
+        ("authorization", 404, &[], "warning"),
+        ("x-tenant", 401, &own_key, "warning"),
+    ] {
+        let leaf = Server::start(move |_| (status, String::new()));
+        let root = Root::start(&[&format!(
+            "path: /, shards: 2, merge: concat, leaf: {{url: 'http://{}', header-files: {{{name}: '{}'}}}}",
+            leaf.address,
+            key.path().display()
+        )]);
+        let response = http::call(root.at, "GET", "/", headers, "").unwrap();
+        assert_eq!(response.status, status);
+
+        let service = root.service();
+        assert_eq!(service["level"], level, "{service}");
+        let findings = service["findings"].to_string();
+        assert!(findings.contains(&format!("status {status}")), "{findings}");
+        assert_eq!(findings.contains("header-files"), level == "trouble");
+    }
+}
+
+#[test]
+fn a_shard_with_partial_responses_is_a_warning() {
+    let leaf = Server::streaming(|request, stream| {
+        let is_late = request.path.contains("late") && request.header("scatter-shard") == Some("1");
+        respond(stream, 200, JSON, format!(r#"{{"timed_out":{is_late}}}"#))
+    });
+    let root = Root::start(&[&format!(
+        "path: /, shards: 2, merge: raw, leaf: {{url: 'http://{}', partial: [/timed_out]}}",
+        leaf.address
+    )]);
+    root.get("/");
+    assert_eq!(root.service()["level"], "ok");
+
+    assert_eq!(root.get("/?late").status, 200);
+    let finding = &root.service()["findings"][0];
+    assert_eq!(finding["level"], "warning");
+    for text in ["shard 1", "partial"] {
+        assert!(finding.to_string().contains(text), "{finding}");
+    }
+}

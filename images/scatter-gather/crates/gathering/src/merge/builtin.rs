@@ -150,10 +150,10 @@ impl Builtin {
     /// The responses that are incompatible with the others, by their indices among the records, with the reason:
     /// `concat` makes one list or one text, so an HTML page among lists counts as a failed shard.
     pub fn incompatible(&self, records: &[Record]) -> Vec<(usize, String)> {
-        if !matches!(self, Self::Concat(_)) {
-            return Vec::new();
+        match self {
+            Self::Concat(header) => concat::incompatible(records, *header),
+            _ => Vec::new(),
         }
-        concat::incompatible(records)
     }
 
     /// Merges responses that have all passed [`Builtin::check`].

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use serde::de::IgnoredAny;
 
 use super::merged::Merged;
+use super::table;
 use super::warning::MergeWarning;
 use crate::json::without_bom;
 use crate::media::{essence, is_json_lines, parameter};
@@ -25,7 +26,7 @@ pub enum TableHeader {
 type Indexed<'r> = (usize, &'r Record);
 
 /// The responses that cannot be joined with the others, by their indices among the records, each with the reason.
-pub(super) fn incompatible(records: &[Record]) -> Vec<(usize, String)> {
+pub(super) fn incompatible(records: &[Record], header: TableHeader) -> Vec<(usize, String)> {
     let mut responses: Vec<Indexed<'_>> = records.iter().enumerate().collect();
     responses.retain(|(_, record)| record.has_content());
     if responses.iter().all(|(_, record)| record.json) {
@@ -36,6 +37,10 @@ pub(super) fn incompatible(records: &[Record]) -> Vec<(usize, String)> {
     // If all other responses are error pages, `[]` is the real response and keeps its vote.
     if responses.iter().any(|(_, record)| is_other_data(record)) {
         responses.retain(|(_, record)| !is_empty_list(record));
+    }
+
+    if are_declared_tables(responses.iter().map(|(_, record)| *record), header) {
+        responses.retain(|(_, record)| !table::is_blank(record));
     }
 
     let mut incompatible = Vec::new();
@@ -49,7 +54,24 @@ pub(super) fn incompatible(records: &[Record]) -> Vec<(usize, String)> {
     let media_type = |record: &Record| Some(record.content_kind());
     keep_majority(&mut responses, &mut incompatible, "type", media_type);
     keep_majority(&mut responses, &mut incompatible, "charset", charset);
+    if are_declared_tables(responses.iter().map(|(_, record)| *record), header) {
+        incompatible.extend(table::with_other_columns(&responses));
+    }
     incompatible
+}
+
+/// Whether the responses are tables with a header, as the route says. File servers may send CSV with a binary type.
+fn are_declared_tables<'r>(
+    mut responses: impl Iterator<Item = &'r Record>,
+    header: TableHeader,
+) -> bool {
+    header == TableHeader::Present
+        && responses.all(|record| !record.json && (is_text(record) || looks_like_text(record)))
+}
+
+fn looks_like_text(record: &Record) -> bool {
+    let is_binary = |c: char| c.is_control() && !c.is_whitespace();
+    std::str::from_utf8(&record.body).is_ok_and(|text| !text.contains(is_binary))
 }
 
 /// Moves the responses that differ from most others in a property to `incompatible`. A response without the property is
@@ -130,8 +152,7 @@ fn is_text(record: &Record) -> bool {
     ];
     let essence = essence(&record.kind);
     if essence.is_empty() {
-        let is_binary = |c: char| c.is_control() && !c.is_whitespace();
-        return std::str::from_utf8(&record.body).is_ok_and(|text| !text.contains(is_binary));
+        return looks_like_text(record);
     }
     if essence.ends_with("octet-stream") || essence.ends_with("protobuf") {
         // Some frameworks add a charset to every type.
@@ -171,13 +192,17 @@ pub(super) fn joined_bodies<'r>(
     header: TableHeader,
 ) -> Merged {
     let mut warnings = Vec::new();
-    let responses: Vec<&Record> = responses.filter(|record| !record.json).collect();
-    let body = match responses.iter().all(|record| is_text(record)) {
-        true => joined_texts(&responses, header, &mut warnings),
-        false => {
-            let bodies: Vec<&[u8]> = responses.iter().map(|record| &record.body[..]).collect();
-            bodies.concat()
+    let mut responses: Vec<&Record> = responses.filter(|record| !record.json).collect();
+    let body = if are_declared_tables(responses.iter().copied(), header) {
+        if !responses.iter().all(|record| table::is_blank(record)) {
+            responses.retain(|record| !table::is_blank(record));
         }
+        table::joined(&responses)
+    } else if responses.iter().all(|record| is_text(record)) {
+        joined_texts(&responses, header, &mut warnings)
+    } else {
+        let bodies: Vec<&[u8]> = responses.iter().map(|record| &record.body[..]).collect();
+        bodies.concat()
     };
 
     // The label must come from a text whose charset matters, if there is one.
@@ -200,11 +225,7 @@ fn joined_texts(
         return Vec::new();
     };
     let first_text = without_bom(&first.body);
-    let has_header = match declared {
-        TableHeader::Present => true,
-        TableHeader::Absent => false,
-        TableHeader::Unknown => may_have_header(first),
-    };
+    let has_header = declared == TableHeader::Unknown && may_have_header(first);
     let mut removed = 0;
     let header = has_header.then(|| split_first_row(&first_text).0);
 
@@ -226,7 +247,7 @@ fn joined_texts(
         body.extend_from_slice(rows);
         end_line(&mut body);
     }
-    if removed > 0 && declared == TableHeader::Unknown {
+    if removed > 0 {
         warnings.push(MergeWarning::RemovedRows(removed));
     }
     body
