@@ -1,6 +1,7 @@
 //! Starts and copies the binary that this process runs, also after its file was replaced or removed.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -59,9 +60,36 @@ fn replace(binary: &Path, directory: &Path, target: &Path) -> std::io::Result<()
     // An interrupted run may have left a copy that is not writable.
     let part = target.with_extension("part");
     let _ = fs::remove_file(&part);
-    fs::copy(binary, &part)?;
+    if let Err(error) = fs::copy(binary, &part) {
+        let _ = fs::remove_file(&part);
+        // Compose installs at each `up`, and starts the application only if that succeeds, also on a full disk.
+        return match has_same_bytes(binary, target) {
+            Ok(true) => Ok(()),
+            Ok(false) | Err(_) => Err(error),
+        };
+    }
     fs::set_permissions(&part, fs::Permissions::from_mode(0o755))?;
     durable_files::replace(fs::File::open(&part)?, &part, target)
+}
+
+fn has_same_bytes(binary: &Path, copy: &Path) -> std::io::Result<bool> {
+    if fs::metadata(binary)?.len() != fs::metadata(copy)?.len() {
+        return Ok(false);
+    }
+    let mut binary = BufReader::new(fs::File::open(binary)?);
+    let mut copy = fs::File::open(copy)?;
+    loop {
+        let expected = binary.fill_buf()?;
+        if expected.is_empty() {
+            return Ok(true);
+        }
+        let mut found = vec![0; expected.len()];
+        copy.read_exact(&mut found)?;
+        if found != expected {
+            return Ok(false);
+        }
+        binary.consume(found.len());
+    }
 }
 
 /// A path from which this binary can be started or copied. Without `/proc`, only its name is known.
@@ -83,6 +111,23 @@ fn name(image: &str) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failed_copy_is_accepted_only_if_the_same_binary_is_installed() {
+        let root = tempfile::tempdir().unwrap();
+        let binary = root.path().join("binary");
+        let target = root.path().join("image");
+        let content = "7".repeat(100_000);
+        fs::write(&binary, format!("{content}a")).unwrap();
+        // A directory in this place fails the copy for any user.
+        fs::create_dir(target.with_extension("part")).unwrap();
+
+        assert!(replace(&binary, root.path(), &target).is_err());
+        for (end, is_same) in [("a", true), ("b", false), ("", false), ("aa", false)] {
+            fs::write(&target, format!("{content}{end}")).unwrap();
+            assert_eq!(replace(&binary, root.path(), &target).is_ok(), is_same);
+        }
+    }
 
     #[test]
     fn several_installs_with_the_same_pid_can_share_a_directory() {
