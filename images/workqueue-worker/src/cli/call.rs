@@ -53,7 +53,7 @@ impl Submitter {
         let pipeline = pipeline.unwrap_or_default();
         self.explain_prune(&pipeline);
         let mut inputs = sources::find(&self.args, &pipeline, &[]).await?;
-        self.settle_withheld(&mut inputs).await?;
+        self.exclude_outputs(&mut inputs).await?;
         sources::add_flag_meta(&self.args, &mut inputs.files)?;
         print_skipped(&inputs.skipped);
         ensure!(

@@ -50,7 +50,7 @@ pub(super) struct Inputs {
     /// Entries of directories that were left out.
     pub(super) skipped: Vec<Skipped>,
     /// Files in `publish` directories, until they are compared with the records.
-    pub(super) withheld: Vec<FoundFile>,
+    pub(super) possible_outputs: Vec<FoundFile>,
     /// The files from which the rows came.
     pub(super) tables: Vec<PathBuf>,
 }
@@ -77,7 +77,7 @@ pub(super) fn read_inputs<'a>(
         if metadata.is_dir() {
             let found = walk_apart(path, filter, excluded, outputs).with_context(cannot_read)?;
             inputs.skipped.extend(found.skipped);
-            inputs.withheld.extend(found.withheld);
+            inputs.possible_outputs.extend(found.possible_outputs);
             inputs.add(found.files);
         } else {
             let name = path.file_name().map_or(path.as_path(), Path::new);

@@ -86,7 +86,7 @@ impl Make {
         let mut inputs = sources::find(&args, &pipeline, excluded).await?;
         print_skipped(&inputs.skipped);
         ensure!(
-            !inputs.files.is_empty() || inputs.withheld.is_empty(),
+            !inputs.files.is_empty() || inputs.possible_outputs.is_empty(),
             "nothing was run, because there are no inputs outside the `publish` directories; name the files as arguments"
         );
         ensure!(
@@ -128,7 +128,7 @@ impl Make {
             args: self.args.clone(),
         };
         command.explain_prune(&self.pipeline);
-        command.settle_withheld(&mut self.inputs).await?;
+        command.exclude_outputs(&mut self.inputs).await?;
         let repeats = self.args.again || self.args.from.is_some();
         let orphans = if self.args.prune || repeats {
             self.ledger.orphans(&self.inputs.files)?

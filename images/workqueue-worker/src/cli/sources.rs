@@ -190,7 +190,7 @@ async fn read_rows(
     Ok(Inputs {
         files,
         skipped,
-        withheld: Vec::new(),
+        possible_outputs: Vec::new(),
         tables: paths.to_vec(),
     })
 }

@@ -17,9 +17,10 @@ use crate::rerun::protected::Protected;
 use crate::rerun::{NAMED_MAX, output_directories};
 
 impl Submitter {
-    /// Drops the withheld files that are recorded outputs. The others are reported, or taken if the user says so.
-    pub(super) async fn settle_withheld(&self, inputs: &mut Inputs) -> Result<()> {
-        let mut files = std::mem::take(&mut inputs.withheld);
+    /// Drops the recorded outputs among the files in `publish` directories. The other files are reported, or taken as
+    /// inputs if the user says so.
+    pub(super) async fn exclude_outputs(&self, inputs: &mut Inputs) -> Result<()> {
+        let mut files = std::mem::take(&mut inputs.possible_outputs);
         if files.is_empty() {
             return Ok(());
         }

@@ -65,7 +65,7 @@ impl Submitter {
                 let paths: BTreeSet<&PathBuf> = found
                     .files
                     .iter()
-                    .chain(&found.withheld)
+                    .chain(&found.possible_outputs)
                     .map(|file| &file.path)
                     .collect();
                 files.retain(|path, _| paths.contains(path));
@@ -74,11 +74,14 @@ impl Submitter {
 
             let mut complete = Inputs::default();
             complete.add(complete_files(found.files, &mut files));
-            complete.withheld = complete_files(found.withheld, &mut files);
-            let withheld = complete.withheld.iter().map(|file| file.path.as_path());
+            complete.possible_outputs = complete_files(found.possible_outputs, &mut files);
+            let possible_outputs = complete
+                .possible_outputs
+                .iter()
+                .map(|file| file.path.as_path());
             let mut paths: BTreeSet<PathBuf> = complete
                 .paths()
-                .chain(withheld)
+                .chain(possible_outputs)
                 .map(PathBuf::from)
                 .collect();
             if !paths.is_empty() && self.submit_watched(&mut complete, &mut outputs).await? {
@@ -113,7 +116,7 @@ impl Submitter {
                 *outputs = current;
                 return Ok(false);
             }
-            self.settle_withheld(inputs).await?;
+            self.exclude_outputs(inputs).await?;
             add_flag_meta(&self.args, &mut inputs.files)?;
             if !inputs.files.is_empty() {
                 self.submit_files(&mut inputs.files, options).await?;
@@ -144,7 +147,7 @@ fn look(dirs: &[PathBuf], filter: &FileFilter, outputs: &[PathBuf]) -> (Walk, BT
         match walk_apart(dir, filter, &excluded, outputs) {
             Ok(found) => {
                 all.files.extend(found.files);
-                all.withheld.extend(found.withheld);
+                all.possible_outputs.extend(found.possible_outputs);
                 for entry in found.skipped {
                     problems.insert(format!("left out: {entry}"));
                 }

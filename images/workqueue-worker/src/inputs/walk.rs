@@ -30,7 +30,7 @@ pub(crate) struct Walk {
     pub(crate) files: Vec<FoundFile>,
     pub(crate) skipped: Vec<Skipped>,
     /// The files in the output directories of [`walk_apart`].
-    pub(crate) withheld: Vec<FoundFile>,
+    pub(crate) possible_outputs: Vec<FoundFile>,
 }
 
 /// A file, or a link to one.
@@ -103,7 +103,7 @@ struct Walker<'a> {
     /// Output directories that were not met yet.
     outputs: BTreeSet<FileId>,
     /// Output directories that are read last.
-    withheld: Vec<Dir>,
+    output_dirs: Vec<Dir>,
     /// Links wait until all real directories were read. A directory then keeps its own name, and links to it
     /// are left out.
     links: VecDeque<Dir>,
@@ -131,7 +131,7 @@ pub(crate) fn walk_apart(
         found: Walk::default(),
         known: &ids_of(excluded) | &outputs,
         outputs,
-        withheld: Vec::new(),
+        output_dirs: Vec::new(),
         dirs: Vec::new(),
         links: VecDeque::new(),
     };
@@ -144,14 +144,14 @@ pub(crate) fn walk_apart(
 
     walker.read_remaining();
     let mut found = std::mem::take(&mut walker.found);
-    while let Some(dir) = walker.withheld.pop() {
+    while let Some(dir) = walker.output_dirs.pop() {
         walker.dirs.push(dir);
         walker.read_remaining();
     }
-    found.withheld = walker.found.files;
+    found.possible_outputs = walker.found.files;
 
     found
-        .withheld
+        .possible_outputs
         .sort_unstable_by(|one, other| one.path.cmp(&other.path));
     found
         .files
@@ -237,7 +237,7 @@ impl Walker<'_> {
             } else if self.known.insert(file_id(&metadata)) {
                 self.dirs.push(inner);
             } else if self.outputs.remove(&file_id(&metadata)) {
-                self.withheld.push(inner);
+                self.output_dirs.push(inner);
             }
             return Ok(());
         }
