@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use object_store::ObjectMeta;
+use queue::id::input_id;
 use queue::name::{encoded_path, hash};
 use queue::{ItemId, Meta};
 
-use crate::inputs::fingerprint::{FileContent, input_id};
+use crate::inputs::fingerprint::FileContent;
 use crate::inputs::rows::Row;
 use crate::inputs::walk::{FileFilter, FileStatus, FoundFile, SkipReason, Skipped, walk_apart};
 use crate::storage::bucket::Bucket;

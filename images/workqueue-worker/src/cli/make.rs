@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use queue::pipeline::{Pipeline, Stage};
-use queue::{Choice, ItemId, PublishedFile, RunName, ask, meta_variant};
+use queue::{Choice, ItemId, PublishedFile, RunName, Series, ask, meta_variant};
 
 use self::dep_changes::DepChanges;
 use self::last_call::LastCall;
@@ -278,7 +278,7 @@ impl Queued {
         let paths = &self.command.args.paths;
         let are_names_fixed = paths.len() == 1
             || (self.inputs.tables.is_empty() && !paths.iter().any(|path| path.is_dir()));
-        let series = format!("{:016x}", self.command.series());
+        let series = Series::from_hash(self.command.series());
         let had_same_path = |file: &PublishedFile| are_names_fixed && file.series == series;
 
         obsolete.spare(self.deps.paths());

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectMeta;
+use queue::id::{input_id, split_input_id};
 use queue::name::{encoded, hash};
 use queue::pipeline::Pipeline;
 use queue::{Meta, meta_variant};
 
 use super::inputs::{Input, Inputs, Origin, read_inputs};
 use crate::config::SubmitArgs;
-use crate::inputs::fingerprint::input_id;
 use crate::inputs::rows::{Row, RowReader};
 use crate::inputs::walk::{FileFilter, SkipReason, Skipped};
 use crate::rerun::output_directories;
@@ -91,7 +91,7 @@ fn add_meta(input: &mut Input, meta: &Meta) -> Result<()> {
         );
     }
     let version = format!("{} {}", input.id, serde_json::to_string(meta)?);
-    let (name, _) = input.id.rsplit_once('@').unwrap_or_default();
+    let (name, _) = split_input_id(&input.id).unwrap_or_default();
     input.id = input_id(name, &version);
     Ok(())
 }

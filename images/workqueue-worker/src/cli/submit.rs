@@ -36,8 +36,8 @@ pub(super) struct SendOptions {
     pub(super) stays_open: bool,
     /// Which results of files that the queue knows are made again.
     pub(super) again: Option<Again>,
-    /// The call reruns every stage, so the results for other versions of its inputs are void too.
-    pub(super) voids_all: bool,
+    /// The call reruns every stage, so the results for other versions of its inputs are invalid too.
+    pub(super) invalidates_all: bool,
     /// The queue remembers the files even after it has removed their items.
     pub(super) remember: bool,
     /// The queue has the contents already.
@@ -127,7 +127,7 @@ impl Submitter {
                 &known_runs,
                 SendOptions {
                     again,
-                    voids_all: again == Some(Again::All),
+                    invalidates_all: again == Some(Again::All),
                     ..options
                 },
             )
@@ -328,10 +328,10 @@ impl Submitter {
 
         // The ids of `make` cover the content already.
         let has_fingerprints = options.tracks_outputs && !self.queue.policy.has_portable_ids();
-        let mut voids = Vec::from_iter(self.args.from.clone());
-        if options.voids_all && options.replaces() {
+        let mut invalidates = Vec::from_iter(self.args.from.clone());
+        if options.invalidates_all && options.replaces() {
             let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
-            voids.extend(pipeline.entries().map(|at| pipeline[at].name.clone()));
+            invalidates.extend(pipeline.entries().map(|at| pipeline[at].name.clone()));
         }
         let mut items = Vec::new();
         for (input, content) in part.iter().zip(contents) {
@@ -357,7 +357,7 @@ impl Submitter {
                 },
                 version: options
                     .versioning
-                    .map(|it| it.version_of(input, &self.args, &voids)),
+                    .map(|it| it.version_of(input, &self.args, &invalidates)),
                 ..Submitted::default()
             });
         }

@@ -7,8 +7,8 @@ use anyhow::Result;
 use queue::name::hash;
 use queue::pipeline::Stage;
 use queue::{
-    IDS_MAX, ItemId, Known, KnownItem, Overwrite, Run, RunName, StageName, Staleness, Version, ask,
-    meta_variant,
+    IDS_MAX, ItemId, Known, KnownItem, Overwrite, Run, RunName, Series, StageName, Staleness,
+    Version, ask, meta_variant,
 };
 
 use super::Submitter;
@@ -208,12 +208,12 @@ impl Submitter {
 }
 
 impl Versioning {
-    /// `voids` has the stages from which the call reruns current results.
+    /// `invalidates` has the stages from which the call reruns current results.
     pub(super) fn version_of(
         self,
         input: &Input,
         args: &SubmitArgs,
-        voids: &[StageName],
+        invalidates: &[StageName],
     ) -> Version {
         let mut version = Version {
             source: format!("{:016x}", input.source),
@@ -221,9 +221,7 @@ impl Versioning {
             slot: String::new(),
             joins: self.joins,
             renews: self.renews,
-            series: self
-                .series
-                .map_or_else(String::new, |it| format!("{it:016x}")),
+            series: self.series.map(Series::from_hash).unwrap_or_default(),
             ..Version::default()
         };
         if self.is_complete && self.replaces {
@@ -232,9 +230,9 @@ impl Versioning {
             // The columns are the content of a row.
             version.variant =
                 matches!(input.origin, Origin::Row(_)).then(|| meta_variant(&flag_meta(args)));
-            if self.renews || !voids.is_empty() {
+            if self.renews || !invalidates.is_empty() {
                 version.input = format!("{:016x}", input.identity);
-                version.voids = voids.to_vec();
+                version.invalidates = invalidates.to_vec();
             }
         }
         version

@@ -8,6 +8,7 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use queue::id::split_input_id;
 use queue::{Item, ItemId};
 
 use crate::inputs::fingerprint::{Digest, Fingerprint};
@@ -58,7 +59,7 @@ impl OwnEdits {
         else {
             return Ok(());
         };
-        let (name, version) = plain_id.rsplit_once('@').unwrap_or_default();
+        let (name, version) = split_input_id(plain_id).unwrap_or_default();
         let has_same_size_and_time = item.id == *plain_id
             || item.id == before.digest.id(name, version)
             || self.get(plain_id).is_some_and(|edit| edit.item == item.id);

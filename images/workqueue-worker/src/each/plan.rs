@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use command_quoting::NameInProgram;
+use queue::id::shortened_input_id;
 use queue::name::{decoded_path, encoded_path, hash};
 use queue::{Content, File, Item, ItemId, Meta, Submitted, Version};
 
@@ -22,9 +23,6 @@ use crate::rerun::named::{self, NamedOutputs};
 
 /// A file that has not changed for this time is complete.
 const AT_REST: Duration = Duration::from_secs(1);
-/// Longest name in the id of an item. The queue accepts ids of up to 1024 bytes, and 17 of them are for the
-/// version of the file.
-const NAME_IN_ID_BYTES_MAX: usize = 1024 - 17;
 
 /// A file or a row. A run keeps all of them in memory, so items and paths are derived on demand.
 pub(crate) struct Planned {
@@ -158,7 +156,7 @@ impl Each {
 
     fn plain_id(&self, name: &str, version: &str) -> ItemId {
         // Another command makes other outputs.
-        item_id(name, &format!("{version} {}", self.command_in_ids)).into()
+        shortened_input_id(name, &format!("{version} {}", self.command_in_ids))
     }
 
     /// Keeps the next call from taking a change that the item's command has made for a new version of its input.
@@ -204,7 +202,7 @@ impl Each {
         let input = hash(&format!("{} {}", self.command_in_ids, self.name(planned)));
         submitted.version = Some(Version {
             input: format!("{input:016x}"),
-            voids: Vec::from_iter(self.again.then(|| STAGE.into())),
+            invalidates: Vec::from_iter(self.again.then(|| STAGE.into())),
             ..Version::default()
         });
         if let Input::File { content, .. } = &planned.input {
@@ -323,14 +321,4 @@ impl Each {
             .map(|(_, path)| path.into())
             .collect()
     }
-}
-
-/// Id of a file in a certain version. Long names are replaced by a hash.
-fn item_id(name: &str, version: &str) -> String {
-    let version = hash(version);
-    if name.len() <= NAME_IN_ID_BYTES_MAX {
-        return format!("{name}@{version:016x}");
-    }
-    let start = name.floor_char_boundary(NAME_IN_ID_BYTES_MAX - 20);
-    format!("{}~{:016x}@{version:016x}", &name[..start], hash(name))
 }

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use queue::StageName;
 use queue::name::{decoded_path, encoded_path, hash};
-use queue::pipeline::{DepDigests, Pipeline, Stage};
+use queue::pipeline::{DepDigest, DepDigests, Pipeline, Stage};
 
 use super::digest_cache::DigestCache;
 use super::fingerprint::{Digest, Fingerprint};
@@ -27,7 +27,7 @@ pub(crate) struct Deps(BTreeMap<StageName, Mutex<StageDeps>>);
 struct StageDeps {
     stage: Stage,
     files: Vec<DepFile>,
-    digest: u64,
+    digest: DepDigest,
     /// The file that retires `digest`.
     marker: PathBuf,
     /// When the last check began that found all files unchanged.
@@ -159,7 +159,7 @@ impl StageDeps {
         Self {
             stage: stage.clone(),
             files,
-            digest,
+            digest: DepDigest(digest),
             marker: marker(digest),
             checked_at: Instant::now(),
         }

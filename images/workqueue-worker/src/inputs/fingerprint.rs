@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 
 use queue::ItemId;
-use queue::name::hash;
+use queue::id::{input_id, split_input_id};
 use ring::digest::{Context, SHA256};
 
 use crate::inputs::walk::Stamp;
@@ -27,11 +27,6 @@ pub(crate) struct Fingerprint {
 pub(crate) struct FileContent {
     pub(crate) stamp: Stamp,
     digest: Option<Digest>,
-}
-
-/// The id of one version of an input.
-pub(crate) fn input_id(name: &str, version: &str) -> ItemId {
-    [name, &format!("@{:016x}", hash(version))].concat().into()
 }
 
 // === impl Digest ===
@@ -108,7 +103,7 @@ impl FileContent {
             self.digest.or_else(|| Digest::read(path).ok())?
         };
         self.digest = Some(digest);
-        let (name, version) = id.rsplit_once('@')?;
+        let (name, version) = split_input_id(id)?;
         (digest != known.digest).then(|| digest.id(name, version))
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use queue::name::{decoded_path, encoded_path};
-use queue::{IDS_MAX, Item, OutputPath, PublishedQuery, State, ask};
+use queue::{Digest, IDS_MAX, Item, OutputPath, PublishedQuery, State, ask};
 
 use super::requests::Queue;
 use super::{NAMED_MAX, Reason};
@@ -126,11 +126,11 @@ impl OutputCheck {
     }
 }
 
-/// Maps each published file of `query` to its SHA-256, or to an empty string if no checksum is recorded.
+/// Maps each published file of `query` to its SHA-256, which is empty if no checksum is recorded.
 pub(crate) async fn recorded(
     queue: &impl Queue,
     query: PublishedQuery,
-) -> Result<HashMap<OutputPath, String>> {
+) -> Result<HashMap<OutputPath, Digest>> {
     let files = queue
         .request(ask::Published(query))
         .await?
@@ -153,7 +153,7 @@ pub(crate) async fn recorded(
 fn differs(
     path: &Path,
     size: Option<u64>,
-    sha256: Option<&String>,
+    sha256: Option<&Digest>,
     cache: &mut DigestCache,
 ) -> Option<bool> {
     let metadata = fs::metadata(path).ok()?;

@@ -1,17 +1,63 @@
 //! Writes and decodes the cause of a failed attempt, which is stored and sent as text.
 
-use crate::item::Failure;
+use timestamps::WallMs;
+
+use crate::item::{Failure, Item, Verdict};
 
 /// Begins the cause of a command that exited. Stored items and released workers use it, so it must never change.
 const EXIT_PREFIX: &str = "exit ";
+/// The cause of a `join` with mixed routes. Stored items are recognized by this text, so it must never change.
+const MIXED_ROUTES: &str = "the sources of this join were changed while its input was in progress, so \
+    parts may be missing; `requeue` sends the input through the current pipeline";
 
 /// Why an attempt failed, decoded from [`Failure::cause`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum CauseKind {
     /// The command exited with a code that means failure.
     Exit,
+    /// The queue has recorded [`JoinFailure::MixedRoutes`].
+    MixedRoutes,
     /// Any other failure, such as a timeout or an expired lease.
     Other,
+}
+
+/// Why a `join` or `reduce` is dead-lettered instead of running.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum JoinFailure {
+    /// The parts have taken the routes of different pipelines.
+    MixedRoutes,
+    /// This number of items was dead-lettered, and the stage has `on_dead: fail`.
+    DeadParts(u64),
+}
+
+// === impl JoinFailure ===
+
+impl JoinFailure {
+    /// The failed attempt that is stored with the item.
+    pub(crate) fn into_failure(self, at: WallMs) -> Failure {
+        let cause = match self {
+            Self::MixedRoutes => MIXED_ROUTES.to_owned(),
+            Self::DeadParts(count) => {
+                format!("{count} items of this join were dead-lettered, and `on_dead` is `fail`")
+            }
+        };
+        Failure {
+            cause,
+            verdict: Verdict::Dead,
+            at,
+            ..Failure::default()
+        }
+    }
+}
+
+// === impl Item ===
+
+impl Item {
+    /// Whether the item is a `join` that must not run with the files that it has.
+    pub(crate) fn is_mixed_join(&self) -> bool {
+        let last_cause = self.attempts.last().map(Failure::cause_kind);
+        self.worker.is_empty() && last_cause == Some(CauseKind::MixedRoutes)
+    }
 }
 
 // === impl Failure ===
@@ -31,6 +77,8 @@ impl Failure {
     pub(crate) fn cause_kind(&self) -> CauseKind {
         if self.cause.starts_with(EXIT_PREFIX) {
             CauseKind::Exit
+        } else if self.cause == MIXED_ROUTES {
+            CauseKind::MixedRoutes
         } else {
             CauseKind::Other
         }
@@ -55,6 +103,13 @@ mod tests {
             assert_eq!(Failure::exit_cause(code), text);
             assert_eq!(kind_of(text), CauseKind::Exit);
         }
+    }
+
+    #[test]
+    fn the_stored_cause_of_a_mixed_join_is_decoded() {
+        let stored = "the sources of this join were changed while its input was in progress, so parts may be \
+                      missing; `requeue` sends the input through the current pipeline";
+        assert_eq!(kind_of(stored), CauseKind::MixedRoutes);
     }
 
     #[test]

@@ -1,12 +1,14 @@
 //! Records of items, submissions and groups, as they are stored.
 
+mod lifecycle;
+
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
-use crate::id::{ItemId, RunName, StageName, WorkerName};
+use crate::id::{self, ItemId, RunName, Series, StageName, Variant, WorkerName};
 use crate::list::{Element, List};
 
 /// Metadata of an item or a file: names with any JSON values.
@@ -238,6 +240,16 @@ impl Item {
         self.runs().any(|name| name == run)
     }
 
+    /// Whether no further results can come from the item. A dead-lettered one may be retried.
+    pub(crate) fn has_ended(&self) -> bool {
+        matches!(self.state, State::Done | State::Cancelled)
+    }
+
+    /// Whether the item is the result of a `reduce`, or follows from one. That stage may have been edited since.
+    pub(crate) fn is_of_reduce(&self) -> bool {
+        id::is_below(&self.root, &self.run)
+    }
+
     /// Encoded name of the first input file. Empty if the item has no file.
     #[must_use]
     pub fn input_name(&self) -> &str {
@@ -302,7 +314,7 @@ pub struct Origin {
     pub sequence: u64,
     /// The `variant` of the item's version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub variant: Option<String>,
+    pub variant: Option<Variant>,
 }
 
 /// Part of a `join` or `reduce`: the files that one item has contributed.
@@ -420,8 +432,8 @@ pub struct Run {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub sequence: u64,
     /// The `series` of its items' versions.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub series: String,
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub series: Series,
 }
 
 /// State of a `join` or `reduce` that collects the parts of a submitted item or of a submission.

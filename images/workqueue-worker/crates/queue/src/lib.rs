@@ -6,12 +6,12 @@
 //!
 //! Reading order: [`pipeline`] (the stages), `item` (the records of items and submissions), [`ask`] (the requests and
 //! their replies), `machine` ([`Queue`], which handles them), [`records`] (where the state is kept), [`notify`] (events
-//! for users), [`name`] and [`exact`] (file names and long numbers as text).
+//! for users), [`id`] (how ids are composed), [`name`] and [`exact`] (file names and long numbers as text).
 
 pub mod pipeline;
 
 mod cause;
-mod id;
+pub mod id;
 mod item;
 mod list;
 mod machine;
@@ -21,7 +21,7 @@ pub mod records;
 pub mod exact;
 pub mod name;
 
-pub use id::{ItemId, RunName, StageName, WorkerName};
+pub use id::{Digest, ItemId, RunName, Series, StageName, Variant, WorkerName};
 pub use item::{
     Content, Epoch, Failure, File, Item, Meta, Origin, Part, Run, ShapeId, State, Usage, Verdict,
 };

@@ -222,8 +222,13 @@ pub struct Dep {
     pub pattern: String,
 }
 
-/// For each stage with `deps`: a hash of the names and the content of these files.
-pub type DepDigests = BTreeMap<StageName, u64>;
+/// A hash of the names and the content of the files in a stage's `deps`.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, Hash, PartialEq, Serialize)]
+#[serde(transparent)]
+pub struct DepDigest(pub u64);
+
+/// The digest of each stage with `deps`.
+pub type DepDigests = BTreeMap<StageName, DepDigest>;
 
 /// A place in an object store to which a stage publishes its outputs.
 #[derive(Clone, Debug, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
@@ -324,7 +329,7 @@ impl Pipeline {
     }
 
     /// The stages that get the files of a stage, or of one of its ports.
-    pub fn takers<'a>(
+    pub fn successors<'a>(
         &'a self,
         stage: StagePosition,
         port: Option<&'a str>,
@@ -399,6 +404,17 @@ impl Stage {
     #[must_use]
     pub fn replaces(&self) -> bool {
         (self.run.as_ref()).is_some_and(|run| run.replace && run.publish.is_some())
+    }
+
+    /// The directory or bucket to which the stage publishes, as the records of publications name it.
+    pub(crate) fn destination(&self) -> Option<&str> {
+        let run = self.run.as_ref()?;
+        match (&run.inputs, &run.bucket) {
+            // The queue of `run --each` moves together with its outputs.
+            (Some(_), _) => Some(""),
+            (None, Some(bucket)) => Some(&bucket.url),
+            (None, None) => run.publish.as_deref(),
+        }
     }
 
     /// Whether the queue stores every file that the stage gets. Other stages only route files, and may drop them.

@@ -9,8 +9,9 @@ use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use queue::id::split_input_id;
 use queue::name::{decoded_path, encoded_path, hash};
-use queue::{ItemId, PublishedFile};
+use queue::{ItemId, PublishedFile, Variant};
 
 use crate::cli::inputs::{Input, Origin};
 use crate::rerun::obsolete::Obsolete;
@@ -24,7 +25,7 @@ pub(super) struct Ledger {
     /// The current directory, without symlinks. Paths below it are relative, so that the project may be moved.
     project: PathBuf,
     /// Hash of the call's `--meta`.
-    variant: String,
+    variant: Variant,
 }
 
 /// One version of an input.
@@ -33,7 +34,7 @@ struct Entry {
     /// Whether the input had this version in its last call.
     is_latest: bool,
     is_row: bool,
-    variant: String,
+    variant: Variant,
     id: ItemId,
     /// Encoded path of the file or table. Empty for a pipe.
     path: String,
@@ -43,14 +44,14 @@ struct Entry {
 struct Present {
     identities: HashSet<u64>,
     /// The variants and paths of the tables.
-    tables: HashSet<(String, String)>,
+    tables: HashSet<(Variant, String)>,
 }
 
 // === impl Ledger ===
 
 impl Ledger {
     /// Opens the ledger, and gives the inputs identities that are the same in every checkout.
-    pub(super) fn open(state: &Path, variant: String, files: &mut [Input]) -> Result<Self> {
+    pub(super) fn open(state: &Path, variant: Variant, files: &mut [Input]) -> Result<Self> {
         let project = std::env::current_dir().context("reading the current directory failed")?;
         let ledger = Self {
             path: state.join(side_files::INPUT_LEDGER),
@@ -115,7 +116,7 @@ impl Ledger {
 
     /// Narrows `obsolete` to the files that an earlier version of the same path wrote, and that nothing else needs.
     ///
-    /// State of 5867c7e4 has no ledger. There, `had_same_path` says whether the queue's own records are a proof.
+    /// For state from before the ledger existed, `had_same_path` says whether the queue's own records are a proof.
     pub(super) async fn narrow(
         &self,
         obsolete: &mut Obsolete,
@@ -259,8 +260,8 @@ impl Ledger {
 
 impl Entry {
     fn identity(&self) -> u64 {
-        let (name, _) = self.id.rsplit_once('@').unwrap_or_default();
-        hash(&[&self.variant, name, &self.path].join("\t"))
+        let (name, _) = split_input_id(&self.id).unwrap_or_default();
+        hash(&[self.variant.as_str(), name, &self.path].join("\t"))
     }
 
     fn parse(line: &[u8]) -> Option<Self> {
@@ -268,7 +269,7 @@ impl Entry {
         Some(Self {
             is_latest: fields.next()? == "latest",
             is_row: fields.next()? == "row",
-            variant: fields.next()?.to_owned(),
+            variant: fields.next()?.into(),
             id: fields.next()?.into(),
             path: fields.next()?.to_owned(),
         })

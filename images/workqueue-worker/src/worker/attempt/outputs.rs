@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use queue::exact::quote_long_numbers;
 use queue::name::{decoded_path, encoded_path};
-use queue::{Beat, Content, File, Item, Meta, PlannedOutput, PublishedFile, ask};
+use queue::{Beat, Content, Digest, File, Item, Meta, PlannedOutput, PublishedFile, ask};
 use ring::digest;
 
 use super::bucket::BucketTarget;
@@ -192,7 +192,7 @@ pub(crate) fn is_as_published(path: &Path, published: &PublishedFile) -> io::Res
     Ok(clock::changed_at(&metadata) <= published.at + ROUNDING)
 }
 
-fn sha256(path: &Path) -> io::Result<String> {
+fn sha256(path: &Path) -> io::Result<Digest> {
     let mut file = BufReader::with_capacity(64 * 1024, fs::File::open(path)?);
     let mut hasher = digest::Context::new(&digest::SHA256);
     while let chunk @ [_, ..] = file.fill_buf()? {
@@ -200,7 +200,7 @@ fn sha256(path: &Path) -> io::Result<String> {
         let length = chunk.len();
         file.consume(length);
     }
-    Ok(hex::encode(hasher.finish()))
+    Ok(hex::encode(hasher.finish()).into())
 }
 
 fn ensure_lease(

@@ -11,6 +11,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use queue::Item;
+use queue::id::name_before_last_at;
 use queue::name::encoded_path;
 use queue::pipeline::Spared;
 use rustix::fs::{CWD, RenameFlags, XattrFlags, getxattr, link, rename, renameat_with, setxattr};
@@ -186,10 +187,7 @@ fn origin(attempt: &Attempt<'_>) -> Option<String> {
 
 /// Name of the submitted file from which an item came.
 pub(super) fn submitted_name(item: &Item) -> &str {
-    // The id of a submitted file is its name, `@` and its version.
-    item.root
-        .rsplit_once('@')
-        .map_or(&item.root, |(name, _)| name)
+    name_before_last_at(&item.root)
 }
 
 /// Whether two files have the same content.

@@ -2,38 +2,29 @@
 
 use anyhow::Result;
 
-use super::{Events, Item, Queue, Reply, Run, Transaction, key, read, write};
+use super::Transaction;
+use super::message::{Events, Reply};
+use super::store::{key, read, write};
 use crate::id::RunName;
+use crate::item::{Item, Run};
 use crate::notify::{Event, EventKind, EventNumber};
-use crate::records::Records;
 
 /// Number of events in one response.
 const EVENTS_MAX: usize = 100;
 
-impl Queue {
-    /// A number that changes when there are new events to deliver. 0 stands for none.
-    #[must_use]
-    pub fn last_event(&self) -> u64 {
-        self.last_event
-    }
-
+impl Transaction<'_> {
     /// Stores an event until it was delivered. If too many events wait already, it is dropped.
-    fn add_event(&mut self, records: &mut dyn Records, event: &Event) -> Result<()> {
+    fn add_event(&mut self, event: &Event) -> Result<()> {
         let Some(number) = self.summary.add_event() else {
             return Ok(());
         };
-        self.last_event = number.0;
-        write(records, &key::event(number), event)
+        *self.last_event = number.0;
+        write(self.records, &key::event(number), event)
     }
 
     /// Adds an event for a submission that has just ended.
-    pub(super) fn notify_of_run(
-        &mut self,
-        records: &mut dyn Records,
-        name: &RunName,
-        run: &mut Run,
-    ) -> Result<()> {
-        if self.pipeline.notify.submission.is_none() {
+    pub(super) fn notify_of_run(&mut self, name: &RunName, run: &mut Run) -> Result<()> {
+        if self.layout.pipeline.notify.submission.is_none() {
             return Ok(());
         }
         let has_items = run.done + run.dead + run.cancelled > 0;
@@ -45,14 +36,12 @@ impl Queue {
             return Ok(());
         }
         let event = Event::of_submission(name, run.done, run.dead, run.cancelled);
-        self.add_event(records, &event)
+        self.add_event(&event)
     }
-}
 
-impl Transaction<'_> {
     /// Adds an event for an item that was dead-lettered.
     pub(super) fn notify_of_dead(&mut self, item: &Item) -> Result<()> {
-        if self.queue.pipeline.notify.dead.is_none() {
+        if self.layout.pipeline.notify.dead.is_none() {
             return Ok(());
         }
         let run = self.run(&item.run)?.cloned().unwrap_or_default();
@@ -74,7 +63,7 @@ impl Transaction<'_> {
             name,
             cause,
         };
-        self.queue.add_event(self.records, &event)
+        self.add_event(&event)
     }
 
     /// The events that are to be delivered next.
@@ -87,7 +76,7 @@ impl Transaction<'_> {
             }
         }
         Ok(Reply::Events(Events {
-            notify: self.queue.pipeline.notify.clone(),
+            notify: self.layout.pipeline.notify.clone(),
             events,
         }))
     }
@@ -98,7 +87,7 @@ impl Transaction<'_> {
             let key = key::event(*number);
             if self.records.get(&key)?.is_some() {
                 self.records.remove(&key)?;
-                self.queue.summary.remove_event();
+                self.summary.remove_event();
             }
         }
         Ok(())

@@ -6,171 +6,173 @@ use std::time::Duration;
 use anyhow::Result;
 use timestamps::WallMs;
 
-use super::cache::ReduceCache;
-use super::report::{below, whole};
-use super::{Changed, Content, File, Item, Reply, Run, State, Transaction, key, read};
+use super::Transaction;
+use super::collecting::group::{GroupId, remove_group};
+use super::message::{Changed, Reply};
+use super::reruns::cache::ReduceCache;
+use super::reruns::versions::Versions;
+use super::store::{each, key, remembered};
+use super::view::View;
 use crate::id::{ItemId, RunName};
-use crate::item::Group;
+use crate::item::{Content, File, Group, Item, Run, State};
 use crate::pipeline::StagePosition;
+use crate::records::Records;
 
 /// Items of a stage and state that one request removes, so that workers need not wait for long.
 const ITEMS_REMOVED_MAX: usize = 5_000;
 
-impl Transaction<'_> {
-    /// Removes items and submissions that ended longer than `retention` ago. Items that were dead-lettered stay
-    /// until a user retries or cancels them.
-    pub(super) fn forget_old(&mut self, retention: Duration) -> Result<Reply> {
-        self.forget_unused()?;
-        self.queue.cache = ReduceCache::default();
+/// Removes items and submissions that ended longer than `retention` ago. Items that were dead-lettered stay
+/// until a user retries or cancels them.
+pub(super) fn forget_old(transaction: &mut Transaction<'_>, retention: Duration) -> Result<Reply> {
+    remembered::forget_unused(transaction.records, transaction.now)?;
+    *transaction.cache = ReduceCache::default();
 
-        let before = self.now - retention;
-        let mut changed = 0;
-        for stage in self.queue.stages.positions() {
-            for state in [State::Done, State::Cancelled] {
-                changed += self.forget_old_items(stage, state, before)?;
+    let before = transaction.now - retention;
+    let mut changed = 0;
+    for stage in transaction.layout.stages.positions() {
+        for state in [State::Done, State::Cancelled] {
+            changed += forget_old_items(transaction, stage, state, before)?;
+        }
+    }
+    if changed > 0 {
+        transaction.summary.note_expiry(before);
+    }
+    forget_old_submissions(transaction, before)?;
+    forget_orphaned_groups(transaction)?;
+    forget_rerun_records(transaction, before)?;
+    Ok(Reply::Changed(Changed {
+        changed,
+        next: None,
+    }))
+}
+
+/// Removes the records of publications and versions from before this time that no remaining item can depend on.
+fn forget_rerun_records(transaction: &mut Transaction<'_>, before: WallMs) -> Result<()> {
+    let view = transaction.view();
+    let mut unused_before = before;
+    for stage in view.layout.pipeline.positions() {
+        for state in State::ALL.into_iter().filter(|it| *it != State::Cancelled) {
+            let [from, to] = key::all_items_in_state(view.layout.number(stage), state);
+            if let Some((_, id)) = view.records.scan(&from, &to, 1)?.pop()
+                && let Some(oldest) = view.item(&key::read_id(&id)?)?
+            {
+                unused_before = unused_before.min(oldest.created_at);
             }
         }
-        if changed > 0 {
-            self.queue.summary.note_expiry(before);
-        }
-        self.forget_old_submissions(before)?;
-        self.forget_orphaned_groups()?;
-        self.forget_old_publications(before)?;
-        self.forget_old_slots()?;
-        self.forget_old_paths(before)?;
-        Ok(Reply::Changed(Changed {
-            changed,
-            next: None,
-        }))
     }
 
-    /// Removes items of a stage that have been in a final state since this time. Returns their number.
-    fn forget_old_items(
-        &mut self,
-        stage: StagePosition,
-        state: State,
-        before: WallMs,
-    ) -> Result<u64> {
-        let [from, _] = key::items_in_state(self.number(stage), state, "");
-        let to = [from.as_slice(), &before.ticks().to_be_bytes()].concat();
-        let mut removed = 0;
-        for (_, id) in self.records.scan(&from, &to, ITEMS_REMOVED_MAX)? {
-            let item = self.indexed_item(&id)?;
-            if self.forget_groups(Some(stage), &item)? {
-                self.forget(stage, &item)?;
-                removed += 1;
-            }
+    transaction.publications().forget_old(unused_before)?;
+    transaction.publications().forget_old_paths(before)?;
+    Versions::new(transaction.records).forget_old(unused_before, |records, id| {
+        let view = View {
+            layout: transaction.layout,
+            records,
+            summary: transaction.summary,
+            now: transaction.now,
+        };
+        Ok(view.family(id)?.is_empty())
+    })
+}
+
+/// Removes items of a stage that have been in a final state since this time. Returns their number.
+fn forget_old_items(
+    transaction: &mut Transaction<'_>,
+    stage: StagePosition,
+    state: State,
+    before: WallMs,
+) -> Result<u64> {
+    let [from, _] = key::items_in_state(transaction.layout.number(stage), state, "");
+    let to = [from.as_slice(), &before.ticks().to_be_bytes()].concat();
+    let mut removed = 0;
+    for (_, id) in transaction.records.scan(&from, &to, ITEMS_REMOVED_MAX)? {
+        let item = transaction.view().indexed_item(&id)?;
+        let mut joins = GroupId::fed_by(transaction.layout, stage, &item);
+        joins.retain(|join| join.scope == item.id.as_str());
+        if forget_groups(transaction.records, &joins)? {
+            transaction.forget(stage, &item)?;
+            removed += 1;
         }
-        Ok(removed)
     }
+    Ok(removed)
+}
 
-    fn forget_old_submissions(&mut self, before: WallMs) -> Result<()> {
-        // Some changes of this transaction are only in memory.
-        self.queue.save(self.records)?;
-        let mut old = Vec::new();
-        self.each(b'r', |_, key, value| {
-            let run: Run = serde_json::from_slice(value)?;
-            if !run.open && run.left + run.dead == 0 && run.changed_at < before {
-                old.push(key.to_vec());
-            }
-            Ok(())
-        })?;
-
-        for key in old {
-            let submission = whole(&key::run_name(&key));
-            if self.forget_groups(None, &submission)? {
-                self.records.remove(&key)?;
-            }
+fn forget_old_submissions(transaction: &mut Transaction<'_>, before: WallMs) -> Result<()> {
+    // Some changes of this transaction are only in memory.
+    transaction.flush()?;
+    let mut old = Vec::new();
+    each(transaction.records, key::RUN, |key, value| {
+        let run: Run = serde_json::from_slice(value)?;
+        if !run.open && run.left + run.dead == 0 && run.changed_at < before {
+            old.push(key.to_vec());
         }
         Ok(())
-    }
+    })?;
 
-    /// Removes the groups that an earlier pipeline has left, once their input or submission has expired.
-    fn forget_orphaned_groups(&mut self) -> Result<()> {
-        let mut orphans = Vec::new();
-        self.each(b'g', |_, key, value| {
-            let scope = key::scope_of_group(key);
-            let root = ItemId::from(scope.as_str());
-            let run = RunName::from(scope.as_str());
-            if self.records.get(&key::item(&root))?.is_none()
-                && self.records.get(&key::run(&run))?.is_none()
-                && serde_json::from_slice::<Group>(value)?.pending == 0
-                && self.family(&root)?.is_empty()
-            {
-                orphans.push((key::stage_of_group(key), scope));
-            }
-            Ok(())
-        })?;
-        orphans
-            .iter()
-            .try_for_each(|(number, scope)| self.remove_group(*number, scope))
-    }
-
-    /// Removes the joins of a submitted item, or of a whole submission. Returns false, and removes
-    /// nothing, if more items may come to one of them.
-    fn forget_groups(&mut self, stage: Option<StagePosition>, item: &Item) -> Result<bool> {
-        let mut own_groups = self.groups(stage, item);
-        own_groups.retain(|id| stage.is_none() || id.scope == item.id.as_str());
-
-        for id in &own_groups {
-            let group: Option<Group> = read(self.records, &id.key)?;
-            if group.is_some_and(|group| group.pending > 0) {
-                return Ok(false);
-            }
+    for key in old {
+        let reduces = GroupId::of_run(transaction.layout, &key::run_name(&key));
+        if forget_groups(transaction.records, &reduces)? {
+            transaction.records.remove(&key)?;
         }
-        for id in &own_groups {
-            self.remove_group(self.number(id.stage), &id.scope)?;
-        }
-        Ok(true)
     }
+    Ok(())
+}
 
-    /// The `reduce` stages whose results have expired and are missing in `results`. Replayed inputs can outlive them.
-    pub(super) fn expired_reduces(
-        &mut self,
-        run: &RunName,
-        results: &[Item],
-    ) -> Result<Vec<StagePosition>> {
-        let expired_before = self.queue.summary.expired_before();
-        let mut stages = Vec::new();
-        if self
-            .run(run)?
-            .is_some_and(|it| it.created_at < expired_before)
+/// Removes the groups that an earlier pipeline has left, once their input or submission has expired.
+fn forget_orphaned_groups(transaction: &mut Transaction<'_>) -> Result<()> {
+    let mut orphans = Vec::new();
+    each(transaction.records, key::GROUP, |key, value| {
+        let scope = key::scope_of_group(key);
+        let root = ItemId::from(scope.as_str());
+        let run = RunName::from(scope.as_str());
+        if transaction.records.get(&key::item(&root))?.is_none()
+            && transaction.records.get(&key::run(&run))?.is_none()
+            && serde_json::from_slice::<Group>(value)?.pending == 0
+            && transaction.view().family(&root)?.is_empty()
         {
-            for id in self.groups(None, &whole(run)) {
-                let group: Group = read(self.records, &id.key)?.unwrap_or_default();
-                let result = below(run, self.stage_name(id.stage));
-                let is_result =
-                    |it: &Item| it.id == result || (it.root == result && !group.passed.is_empty());
-                if group.fired && !results.iter().any(is_result) {
-                    stages.push(id.stage);
-                }
-            }
+            orphans.push((key::stage_of_group(key), scope));
         }
-        Ok(stages)
-    }
+        Ok(())
+    })?;
+    orphans
+        .iter()
+        .try_for_each(|(number, scope)| remove_group(transaction.records, *number, scope))
+}
 
-    /// Returns the keys of all blobs that items and joins need.
-    pub(super) fn blobs(&self) -> Result<BTreeSet<String>> {
-        let mut keys = BTreeSet::new();
-        self.each(b'i', |_, _, value| {
-            let item: Item = serde_json::from_slice(value)?;
-            keys.extend(blob_keys(item.files.values()));
-            keys.extend(blob_keys(item.outputs));
-            keys.extend(item.logs);
-            Ok(())
-        })?;
-        self.each(b'p', |_, _, value| {
-            keys.extend(blob_keys(serde_json::from_slice::<Vec<File>>(value)?));
-            Ok(())
-        })?;
-        // A rerun returns these files to their join, also after their own items have expired.
-        self.each(b'g', |_, _, value| {
-            let group: Group = serde_json::from_slice(value)?;
-            keys.extend(blob_keys(group.passed_files.values()));
-            Ok(())
-        })?;
-        Ok(keys)
+/// Removes the joins of a submitted item, or of a whole submission. Returns false, and removes
+/// nothing, if more items may come to one of them.
+fn forget_groups(records: &mut dyn Records, groups: &[GroupId]) -> Result<bool> {
+    for id in groups {
+        if id.load(records)?.pending > 0 {
+            return Ok(false);
+        }
     }
+    for id in groups {
+        remove_group(records, id.number, &id.scope)?;
+    }
+    Ok(true)
+}
+
+/// Returns the keys of all blobs that items and joins need.
+pub(super) fn blobs(records: &dyn Records) -> Result<BTreeSet<String>> {
+    let mut keys = BTreeSet::new();
+    each(records, key::ITEM, |_, value| {
+        let item: Item = serde_json::from_slice(value)?;
+        keys.extend(blob_keys(item.files.values()));
+        keys.extend(blob_keys(item.outputs));
+        keys.extend(item.logs);
+        Ok(())
+    })?;
+    each(records, key::PART, |_, value| {
+        keys.extend(blob_keys(serde_json::from_slice::<Vec<File>>(value)?));
+        Ok(())
+    })?;
+    // A rerun returns these files to their join, also after their own items have expired.
+    each(records, key::GROUP, |_, value| {
+        let group: Group = serde_json::from_slice(value)?;
+        keys.extend(blob_keys(group.passed_files.values()));
+        Ok(())
+    })?;
+    Ok(keys)
 }
 
 fn blob_keys(files: impl IntoIterator<Item = File>) -> impl Iterator<Item = String> {

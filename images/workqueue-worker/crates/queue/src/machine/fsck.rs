@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 
-use super::report::whole;
-use super::{Checked, Item, Reply, Run, State, Transaction, key};
+use super::Transaction;
+use super::collecting::group::GroupId;
+use super::message::{Checked, Reply};
+use super::store::{each, key};
 use crate::id::RunName;
-use crate::item::Group;
-use crate::pipeline::OnDead;
+use crate::item::{Group, Item, Run, State};
 
 /// Numbers that were counted in the records of items, for a comparison with all other records.
 #[derive(Default)]
@@ -25,29 +26,27 @@ struct Fsck {
     awaited: BTreeMap<Vec<u8>, u64>,
 }
 
-impl Transaction<'_> {
-    /// Compares all records with each other.
-    pub(super) fn check(&mut self) -> Result<Reply> {
-        // Some changes of this transaction are only in memory.
-        self.queue.save(self.records)?;
-        let mut fsck = Fsck {
-            counts: vec![[0; State::ALL.len()]; self.queue.summary.stages().count()],
-            ..Fsck::default()
-        };
+/// Compares all records with each other.
+pub(super) fn check(transaction: &mut Transaction<'_>) -> Result<Reply> {
+    // Some changes of this transaction are only in memory.
+    transaction.flush()?;
+    let mut fsck = Fsck {
+        counts: vec![[0; State::ALL.len()]; transaction.summary.stages().count()],
+        ..Fsck::default()
+    };
 
-        self.each(b'i', |transaction, key, value| {
-            fsck.check_item(transaction, key, value)
-        })?;
-        fsck.check_index(self)?;
-        fsck.check_stages(self);
-        fsck.check_submissions(self)?;
-        fsck.check_joins(self)?;
-        Ok(Reply::Checked(Checked {
-            checked: fsck.items,
-            problems: fsck.problems,
-            mended: 0,
-        }))
-    }
+    each(transaction.records, key::ITEM, |key, value| {
+        fsck.check_item(transaction, key, value)
+    })?;
+    fsck.check_index(transaction)?;
+    fsck.check_stages(transaction);
+    fsck.check_submissions(transaction)?;
+    fsck.check_joins(transaction)?;
+    Ok(Reply::Checked(Checked {
+        checked: fsck.items,
+        problems: fsck.problems,
+        mended: 0,
+    }))
 }
 
 // === impl Fsck ===
@@ -59,6 +58,7 @@ impl Fsck {
         key: &[u8],
         value: &[u8],
     ) -> Result<()> {
+        let layout = transaction.layout;
         self.items += 1;
         let Ok(item) = serde_json::from_slice::<Item>(value) else {
             let id = String::from_utf8_lossy(&key[1..]);
@@ -66,10 +66,10 @@ impl Fsck {
                 .push(format!("the record of item {id} is damaged"));
             return Ok(());
         };
-        let Some(stage) = transaction.position_of(&item) else {
+        let Some(stage) = layout.position_of(&item) else {
             return Ok(());
         };
-        let number = transaction.number(stage);
+        let number = layout.number(stage);
         self.counts[number.index()][item.state as usize] += 1;
 
         let id = &item.id;
@@ -80,7 +80,7 @@ impl Fsck {
                 "item {id} is {state}, but is missing in the index of this state"
             ));
         }
-        let has_lease = transaction.queue.leases.get(id).is_some();
+        let has_lease = transaction.leases.get(id).is_some();
         if has_lease != (item.state == State::Leased) {
             let lease = if has_lease { "a lease" } else { "no lease" };
             self.problems
@@ -91,9 +91,8 @@ impl Fsck {
         for run in item.runs() {
             *self.unfinished.entry(run.clone()).or_default() += u64::from(is_unfinished);
         }
-        for join in transaction.groups(Some(stage), &item) {
-            let is_awaited =
-                is_unfinished || item.state == State::Dead && join.on_dead == OnDead::Wait;
+        for join in GroupId::fed_by(layout, stage, &item) {
+            let is_awaited = join.awaits(&item);
             *self.awaited.entry(join.key).or_default() += u64::from(is_awaited);
         }
         Ok(())
@@ -103,7 +102,7 @@ impl Fsck {
     fn check_index(&mut self, transaction: &Transaction<'_>) -> Result<()> {
         let items = self.items;
         let mut entries = 0;
-        transaction.each(b'x', |_, _, _| {
+        each(transaction.records, key::INDEX, |_, _| {
             entries += 1;
             Ok(())
         })?;
@@ -117,8 +116,8 @@ impl Fsck {
 
     /// Compares the items of each stage with the numbers that the queue keeps for `status`.
     fn check_stages(&mut self, transaction: &Transaction<'_>) {
-        for ((_, stage_record), counts) in transaction.queue.summary.stages().zip(&self.counts) {
-            let pipeline = &transaction.queue.pipeline;
+        for ((_, stage_record), counts) in transaction.summary.stages().zip(&self.counts) {
+            let pipeline = &transaction.layout.pipeline;
             let is_in_pipeline = pipeline.position(&stage_record.name).is_some();
             if is_in_pipeline && stage_record.counts() != counts {
                 self.problems.push(format!(
@@ -132,7 +131,7 @@ impl Fsck {
 
     /// Compares the items of each submission with the numbers in its record.
     fn check_submissions(&mut self, transaction: &Transaction<'_>) -> Result<()> {
-        transaction.each(b'r', |transaction, key, value| {
+        each(transaction.records, key::RUN, |key, value| {
             let name = key::run_name(key);
             let run: Run = serde_json::from_slice(value)?;
             let unfinished = self.unfinished.get(&name).copied().unwrap_or_default();
@@ -144,7 +143,7 @@ impl Fsck {
             }
             if run.open {
                 // More files may come, so the joins of whole submissions wait for one more.
-                for join in transaction.groups(None, &whole(&name)) {
+                for join in GroupId::of_run(transaction.layout, &name) {
                     *self.awaited.entry(join.key).or_default() += 1;
                 }
             }
@@ -154,7 +153,7 @@ impl Fsck {
 
     /// Compares the items for which each join waits with the number in its record.
     fn check_joins(&mut self, transaction: &Transaction<'_>) -> Result<()> {
-        transaction.each(b'g', |_, key, value| {
+        each(transaction.records, key::GROUP, |key, value| {
             let group: Group = serde_json::from_slice(value)?;
             let awaited = self.awaited.remove(key).unwrap_or_default();
             if group.pending != awaited && !group.fired {

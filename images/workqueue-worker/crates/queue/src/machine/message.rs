@@ -19,7 +19,7 @@ pub use self::rerun::{
     OutputPath, Overwrite, Published, PublishedFile, PublishedQuery, StaleResult, Staleness,
     UnusedEdit,
 };
-use crate::id::{ItemId, RunName, StageName, WorkerName};
+use crate::id::{Digest, ItemId, RunName, Series, StageName, Variant, WorkerName};
 use crate::item::{Epoch, Failure, File, Item, Meta, Run, Usage};
 use crate::name::is_inside;
 use crate::notify::{Event, EventNumber, Notify};
@@ -341,20 +341,20 @@ pub struct Version {
     pub renews: bool,
     /// Identifies the submissions that repeat each other, so that the queue can list the files that only an earlier
     /// `reduce` has published.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub series: String,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub series: Series,
     /// With `renews`: whether a `reduce` may keep the result of an earlier submission with the same inputs.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inherits: bool,
     /// Items of different variants never make each other's outputs obsolete. The default is a hash of `meta`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub variant: Option<String>,
+    pub variant: Option<Variant>,
     /// Identifies the input in all its versions, for `voids`. If empty, `voids` does not affect the item.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub input: String,
     /// Stages whose programs have changed. Earlier items of this `input` or `series` rerun them if they are submitted again.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub voids: Vec<StageName>,
+    #[serde(rename = "voids", skip_serializing_if = "Vec::is_empty")]
+    pub invalidates: Vec<StageName>,
 }
 
 /// A file that a worker is about to publish.
@@ -363,7 +363,7 @@ pub struct PlannedOutput {
     /// Name of the output file.
     pub name: String,
     /// SHA-256 of the content, in hex.
-    pub digest: String,
+    pub digest: Digest,
     /// Whether the published file has this content already.
     #[serde(default)]
     pub unchanged: bool,
@@ -456,6 +456,15 @@ pub(super) fn unknown_stage_message<'a>(
 ) -> String {
     let stages = stages.collect::<Vec<_>>().join(", ");
     format!("there is no stage {name}; choose from {stages}")
+}
+
+// === impl Claim ===
+
+impl Claim {
+    /// Whether the worker must get this pipeline before it gets items.
+    pub(super) fn has_other_version(&self, pipeline: &Pipeline) -> bool {
+        !self.version.is_empty() && self.version != pipeline.version
+    }
 }
 
 // === impl Outcome ===

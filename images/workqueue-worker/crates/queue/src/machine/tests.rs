@@ -17,6 +17,8 @@ use std::time::Duration;
 use timestamps::WallMs;
 
 use super::*;
+use crate::id::ID_BYTES_MAX;
+use crate::item::{Content, Failure, File, Verdict};
 use crate::pipeline::{Condition, Kind, Need, OnDead, Property, Run as Command, Scope, Stage};
 use crate::records::MemoryRecords;
 
@@ -646,7 +648,7 @@ fn large_items_are_claimed_one_at_a_time() {
     let mut bench = Bench::new(&[stage("a", &[])]);
     let mut items = Vec::from(["large", "larger", "small", "smaller"].map(submitted));
     for item in &mut items[..2] {
-        item.files[0].content = Content::Text("x".repeat(claim::CLAIM_TEXT_BYTES));
+        item.files[0].content = Content::Text("x".repeat(items::claim::CLAIM_TEXT_BYTES));
     }
     bench.ask(Request::Submit(Submission {
         items,

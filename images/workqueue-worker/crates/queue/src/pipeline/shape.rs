@@ -16,9 +16,11 @@ pub(crate) type Shape = BTreeMap<StageName, StageShape>;
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct StageShape {
     /// Hash of everything that decides which files the stage gets, in which groups and in which order.
-    pub inflow: u64,
+    #[serde(rename = "inflow")]
+    pub input_routes: u64,
     /// Hash of the routes on which its results reach the next commands.
-    pub outflow: String,
+    #[serde(rename = "outflow")]
+    pub output_routes: String,
     /// What a `join` or `reduce` collects.
     pub scope: Option<Scope>,
     pub on_dead: Option<OnDead>,
@@ -32,7 +34,7 @@ impl Pipeline {
         for stage in &mut without_commands.stages {
             stage.run = stage.run.as_ref().map(|_| Run::default());
         }
-        let outflows = without_commands.stage_versions();
+        let output_routes = without_commands.stage_versions();
         let gathers = self.gathers_after();
 
         let mut shape = Shape::new();
@@ -44,7 +46,7 @@ impl Pipeline {
                 other => (json!(other), None, None),
             };
             let sources: BTreeSet<_> = (stage.needs.iter())
-                .map(|need| (shape.get(&need.stage).map(|it| it.inflow), &need.port))
+                .map(|need| (shape.get(&need.stage).map(|it| it.input_routes), &need.port))
                 .collect();
             // The order of the first stages in the file is the order of their collected results.
             let entries: Vec<_> = self
@@ -52,12 +54,12 @@ impl Pipeline {
                 .filter(|&entry| gathers[entry.index()].contains(&at))
                 .map(|entry| &self[entry].name)
                 .collect();
-            let inflow = json!([stage.name, kind, stage.run.is_some(), sources, entries]);
+            let input_routes = json!([stage.name, kind, stage.run.is_some(), sources, entries]);
 
             let later = gathers[at.index()].iter().map(|&it| self[it].name.clone());
             let stage_shape = StageShape {
-                inflow: hash(&inflow.to_string()),
-                outflow: outflows[at.index()].clone(),
+                input_routes: hash(&input_routes.to_string()),
+                output_routes: output_routes[at.index()].clone(),
                 scope,
                 on_dead,
                 gathers: later.collect(),

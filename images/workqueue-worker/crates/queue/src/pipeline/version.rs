@@ -20,19 +20,19 @@ impl Pipeline {
         let gathers = self.gathers_after();
         // The last stages come first, because a stage depends on those after it.
         for (at, stage) in self.iter().rev() {
-            let takers = self.after(at).flat_map(|(taker, next)| {
+            let successors = self.after(at).flat_map(|(successor, next)| {
                 let needs = next.needs.iter().filter(|need| need.stage == stage.name);
-                let route = &routes[taker.index()];
+                let route = &routes[successor.index()];
                 needs.map(move |need| json!([next.name, need.port, route]))
             });
-            let takers: Vec<Value> = takers.collect();
+            let successors: Vec<Value> = successors.collect();
 
             // Items pass a stage without a command at once, so its settings belong to the stage before it.
             if passes_on(stage) {
-                routes[at.index()] = json!([stage.kind, takers]);
+                routes[at.index()] = json!([stage.kind, successors]);
             }
             let command = result_settings(stage, deps);
-            let mut version = json!([command, routes[at.index()], takers]).to_string();
+            let mut version = json!([command, routes[at.index()], successors]).to_string();
             // The stages before a `join` note the order of their files, so they must run again for another order.
             if self.needs_byte_order(at, &gathers[at.index()]) {
                 version.push_str("bytes");

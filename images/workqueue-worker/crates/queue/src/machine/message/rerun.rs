@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
-use crate::id::{ItemId, StageName};
+use crate::id::{Digest, ItemId, Series, StageName};
 
 /// An edit of the configuration file that the queue does not use.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
@@ -105,7 +105,7 @@ pub struct PublishedFile {
     /// Size in bytes.
     pub size: u64,
     /// SHA-256 of the content, in hex. Empty if the worker has not computed it.
-    pub digest: String,
+    pub digest: Digest,
     /// When the worker reported the file, in milliseconds since 1970.
     #[serde(rename = "at_ms")]
     #[schemars(with = "u64")]
@@ -117,8 +117,8 @@ pub struct PublishedFile {
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub written_for: ItemId,
     /// The `series` of that item's submission, if the queue still has both.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub series: String,
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub series: Series,
     /// Whether unfinished items may write the file again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pending: bool,

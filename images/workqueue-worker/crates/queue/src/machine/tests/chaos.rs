@@ -146,7 +146,7 @@ impl World {
 
     /// Only durable records survive.
     fn kill_queue(&mut self) {
-        let pipeline = Pipeline::clone(&self.bench.queue.pipeline);
+        let pipeline = Pipeline::clone(self.bench.queue.pipeline());
         let now = self.bench.now;
         self.bench.queue = Queue::open(&mut self.bench.records, pipeline, now).unwrap();
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::*;
 use crate::id::StageName;
 use crate::name::hash;
+use crate::pipeline::DepDigest;
 
 /// A queue with a worker whose outputs are a function of its stage and its inputs.
 pub(super) struct Project {
@@ -74,10 +75,10 @@ impl Project {
 
     /// Tells the queue the content of the `deps`, if the pipeline has any.
     pub(super) fn announce_deps(&mut self) {
-        let stages = self.bench.queue.pipeline.stages.iter();
+        let stages = self.bench.queue.pipeline().stages.iter();
         let digests: BTreeMap<_, _> = stages
             .filter(|stage| stage.run.iter().any(|run| !run.deps.is_empty()))
-            .map(|stage| (stage.name.clone(), self.deps_of(stage)))
+            .map(|stage| (stage.name.clone(), DepDigest(self.deps_of(stage))))
             .collect();
         if !digests.is_empty() {
             self.ask(ask::SetDeps(digests));
@@ -115,19 +116,19 @@ impl Project {
             && self
                 .bench
                 .queue
-                .pipeline
+                .pipeline()
                 .stages
                 .iter()
                 .any(Stage::collects_runs);
         for (at, id) in ids.iter().enumerate() {
             let version = Version {
                 source: (*id).to_owned(),
-                series: "all".to_owned(),
+                series: "all".into(),
                 joins,
                 renews: true,
                 inherits: true,
                 input: (*id).to_owned(),
-                voids: Vec::from_iter(from.map(StageName::from)),
+                invalidates: Vec::from_iter(from.map(StageName::from)),
                 ..Version::default()
             };
             let item = Submitted {
@@ -196,7 +197,7 @@ impl Project {
 
         let plan = |file: &File| PlannedOutput {
             name: file.name.clone(),
-            digest: file.size.to_string(),
+            digest: file.size.to_string().into(),
             unchanged: false,
         };
         let publishes: Vec<_> = files.iter().filter(|_| !item.partial).map(plan).collect();
@@ -209,8 +210,11 @@ impl Project {
             has_read_inputs: false,
         };
         if self.ask(ask::Beat(vec![beat])).held == [true] {
-            self.disk
-                .extend(publishes.into_iter().map(|it| (it.name, it.digest)));
+            self.disk.extend(
+                publishes
+                    .into_iter()
+                    .map(|it| (it.name, it.digest.to_string())),
+            );
             self.bench.report(item, Outcome::Done(files));
         }
     }
@@ -218,7 +222,7 @@ impl Project {
     pub(super) fn claim(&mut self) -> Option<(Item, Stage)> {
         self.bench.now += Duration::from_millis(1);
         let item = self.bench.claim(1).pop()?;
-        let pipeline = &self.bench.queue.pipeline;
+        let pipeline = self.bench.queue.pipeline();
         let mut stage = pipeline[pipeline.position(&item.stage)?].clone();
         let content = self.deps_of(&stage);
         read_deps(&mut stage, content);

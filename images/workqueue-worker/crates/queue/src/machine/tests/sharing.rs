@@ -89,7 +89,7 @@ fn publish(bench: &mut Bench, item: &Item, path: &str) -> bool {
         progress: String::new(),
         publishes: vec![PlannedOutput {
             name: path.to_owned(),
-            digest: pages(item),
+            digest: pages(item).into(),
             unchanged: false,
         }],
     }]));

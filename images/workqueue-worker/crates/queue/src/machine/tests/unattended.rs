@@ -178,7 +178,7 @@ fn simulate(seed: u64) {
         }
     }
 
-    if bench.queue.pipeline.position(&"archive".into()).is_none() {
+    if bench.queue.pipeline().position(&"archive".into()).is_none() {
         // The dead-lettered items of a removed stage cannot be requeued.
         let stage = Some("archive".into());
         bench.ask(Request::Cancel(Choice {

@@ -1,0 +1,106 @@
+//! Adds a known input to a later submission, so that the `reduce` stages of that submission cover it.
+//!
+//! Parts that the input has contributed are copied from the earlier submission. An unfinished input belongs to both
+//! submissions, and delivers its remaining parts to both. A finished one moves to the later submission.
+
+use std::collections::btree_map::Entry;
+
+use anyhow::Result;
+
+use crate::id::{ItemId, RunName};
+use crate::item::Item;
+use crate::machine::Transaction;
+use crate::machine::collecting::group::{GroupId, remove_group};
+use crate::machine::collecting::parts::{Contribution, PartCache, PartsByRoot};
+
+/// Adds `root` and its results to the submission of `like`. Returns `false`, and changes nothing, if the
+/// results have expired.
+pub(super) fn adopt_family(
+    transaction: &mut Transaction<'_>,
+    root: &Item,
+    like: &Item,
+    cache: &mut PartCache,
+) -> Result<bool> {
+    let parts = match cache.by_run.entry(root.run.clone()) {
+        Entry::Occupied(entry) => entry.into_mut(),
+        Entry::Vacant(entry) => entry.insert(parts_of_run(transaction, &root.run)?),
+    };
+    let Some(parts) = parts else {
+        return Ok(false);
+    };
+
+    let family = transaction.view().family(&root.id)?;
+    let is_finished = family.iter().all(Item::has_ended);
+    for item in family {
+        let item = transaction.enter_run(item, &like.run)?;
+        if is_finished {
+            transaction.leave_runs(item, |name| *name != like.run)?;
+        }
+    }
+    for Contribution { stage, part, files } in parts.take(&root.id)? {
+        let item = Item {
+            id: part.id,
+            place: part.place,
+            files,
+            ..like.follower()
+        };
+        transaction.gather(stage, item)?;
+    }
+    Ok(true)
+}
+
+/// Removes all items of an input, which starts from scratch in the open submission `run`.
+pub(super) fn remove_family(
+    transaction: &mut Transaction<'_>,
+    root: &ItemId,
+    run: &RunName,
+) -> Result<()> {
+    let family = transaction.view().family(root)?;
+    // The move settles the accounts of the earlier submission.
+    move_items(transaction, &family, run)?;
+    remove_items(transaction, root, &family)
+}
+
+/// Makes `run` the only submission of these items.
+pub(super) fn move_items(
+    transaction: &mut Transaction<'_>,
+    family: &[Item],
+    run: &RunName,
+) -> Result<()> {
+    for item in family {
+        let item = transaction.enter_run(item.clone(), run)?;
+        // A `reduce` that still waits for the item would lack its results.
+        for name in item.runs().filter(|name| *name != run && !item.has_ended()) {
+            transaction.supersede_run(name)?;
+        }
+        transaction.leave_runs(item, |name| name != run)?;
+    }
+    Ok(())
+}
+
+/// Removes the items of the input `root`, and its groups in all stages that the queue has ever had.
+pub(super) fn remove_items(
+    transaction: &mut Transaction<'_>,
+    root: &ItemId,
+    family: &[Item],
+) -> Result<()> {
+    for item in family.iter().rev() {
+        transaction.remove(&item.id)?;
+    }
+    if !family.is_empty() {
+        for number in transaction.summary.stage_numbers() {
+            remove_group(transaction.records, number, root)?;
+        }
+    }
+    Ok(())
+}
+
+fn parts_of_run(transaction: &mut Transaction<'_>, run: &RunName) -> Result<Option<PartsByRoot>> {
+    if transaction.run(run)?.is_none() {
+        return Ok(None);
+    }
+    PartsByRoot::read(
+        transaction.view(),
+        &GroupId::of_run(transaction.layout, run),
+    )
+}

@@ -1,0 +1,97 @@
+//! Keeps what was read about a `reduce` between requests.
+//!
+//! The item of a `reduce` lists all its inputs, and a call sends these inputs in many requests. If each request read that
+//! item, a rerun would take quadratic time.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use serde_json::value::RawValue;
+
+use super::inheritance::Inheritance;
+use crate::id::{self, ItemId, RunName};
+use crate::item::Item;
+use crate::machine::Transaction;
+use crate::machine::collecting::parts::PartCache;
+use crate::machine::store::key;
+
+/// Size from which the record of a `reduce` is cached. It is small in tests, so that they reach it.
+const LARGE_BYTES: usize = if cfg!(test) { 1024 } else { 256 * 1024 };
+
+/// Losing the cache only costs time. Each `gc` empties it.
+#[derive(Default)]
+pub(crate) struct ReduceCache {
+    /// Large items by their ids, with only their first file and part.
+    briefs: BTreeMap<ItemId, Item>,
+    /// The name of an open submission, and the parts and results that it takes over from earlier ones.
+    parts: Option<(RunName, PartCache, Inheritance)>,
+}
+
+// === impl ReduceCache ===
+
+impl ReduceCache {
+    pub(crate) fn is_brief(&self, id: &ItemId) -> bool {
+        self.briefs.contains_key(id)
+    }
+
+    pub(crate) fn forget_item(&mut self, id: &ItemId) {
+        self.briefs.remove(id);
+    }
+
+    pub(crate) fn take_parts(&mut self, call: &RunName) -> (PartCache, Inheritance) {
+        self.parts
+            .take_if(|(name, ..)| name == call)
+            .map(|(_, parts, inheritance)| (parts, inheritance))
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn keep_parts(&mut self, call: RunName, parts: PartCache, inheritance: Inheritance) {
+        self.parts = Some((call, parts, inheritance));
+    }
+
+    pub(crate) fn forget_parts(&mut self, run: &RunName) {
+        if let Some((_, parts, _)) = &mut self.parts {
+            parts.forget(run);
+        }
+    }
+}
+
+/// Does the same as `View::results_of_run`, but shortens large items. Those must not be written back.
+pub(super) fn brief_results_of_run(
+    transaction: &mut Transaction<'_>,
+    run: &RunName,
+) -> Result<Vec<Item>> {
+    let pipeline = &transaction.layout.pipeline;
+    let mut results = Vec::new();
+    for stage in pipeline.stages.iter().filter(|stage| stage.collects_runs()) {
+        let id = id::below(run, &stage.name);
+        let result = brief_item(transaction, &id)?;
+        results.extend(transaction.view().family_of(&id, result)?);
+    }
+    Ok(results)
+}
+
+fn brief_item(transaction: &mut Transaction<'_>, id: &ItemId) -> Result<Option<Item>> {
+    if let Some(item) = transaction.cache.briefs.get(id) {
+        return Ok(Some(item.clone()));
+    }
+    let record = transaction.records.get(&key::item(id))?;
+    let Some(record) = record.filter(|record| record.len() >= LARGE_BYTES) else {
+        return transaction.view().item(id);
+    };
+
+    // The long lists are skipped as text, because their decoded form takes several times the memory.
+    let mut members = BTreeMap::new();
+    for (name, value) in serde_json::from_slice::<BTreeMap<&str, &RawValue>>(&record)? {
+        let value = if matches!(name, "files" | "parts") {
+            let elements: Vec<&RawValue> = serde_json::from_str(value.get())?;
+            serde_json::value::to_raw_value(&Vec::from_iter(elements.first()))?
+        } else {
+            value.to_owned()
+        };
+        members.insert(name, value);
+    }
+    let item: Item = serde_json::from_slice(&serde_json::to_vec(&members)?)?;
+    transaction.cache.briefs.insert(id.to_owned(), item.clone());
+    Ok(Some(item))
+}

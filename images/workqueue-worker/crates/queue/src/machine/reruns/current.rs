@@ -1,0 +1,180 @@
+//! Makes a submitted item the current version of its input, so that a rerun equals a run from scratch.
+//!
+//! A known item counts as done only while its results are complete, current and not overwritten. The rest is computed
+//! again. [`crate::machine::publications`] knows what was overwritten, and [`super::adoption`] feeds the `reduce` stages.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use timestamps::WallMs;
+
+use super::adoption::{adopt_family, remove_family};
+use super::cache::brief_results_of_run;
+use super::call::Call;
+use super::inheritance::Inheritance;
+use super::requeue::{make_again, try_again, why_not_renewable};
+use super::versions::Versions;
+use crate::id::ItemId;
+use crate::item::{Item, Origin, State};
+use crate::machine::Transaction;
+use crate::machine::message::{Again, Version};
+use crate::machine::publications::overwrites::is_overwritten;
+use crate::pipeline::{Stage, StagePosition};
+
+impl Call {
+    /// Supersedes the previous version of `item`, and refreshes the results that the queue has for this one.
+    pub(crate) fn make_current(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        item: &mut Item,
+        version: &Version,
+    ) -> Result<()> {
+        let now = transaction.now;
+        Versions::new(transaction.records).invalidate(&self.run, &item.id, version, now)?;
+
+        let sequence = *self
+            .sequence
+            .get_or_insert_with(|| transaction.summary.next_sequence());
+        if let Some(run) = transaction.run(&self.run)? {
+            run.sequence = sequence;
+            run.series.clone_from(&version.series);
+        }
+        if !version.source.is_empty() {
+            item.origin = Some(Origin {
+                source: version.source.clone(),
+                sequence,
+                variant: version.variant.clone(),
+            });
+            overtake_source(transaction, &version.source, item)?;
+        }
+        if let Some(previous) =
+            Versions::new(transaction.records).take_slot(&version.slot, &item.id)?
+        {
+            transaction.supersede(&previous)?;
+        }
+
+        let Some(mut root) = transaction.view().item(&item.id)? else {
+            if transaction.layout.stages.len() > 1 && !item.remember {
+                // Followers expire later than their submitted item, and would be taken for the new ones.
+                remove_family(transaction, &item.id, &self.run)?;
+            }
+            return Ok(());
+        };
+
+        let renews = version.renews || version.joins;
+        if self.is_open && !root.belongs_to(&self.run) && version.joins {
+            if let Some(run) = transaction.run(&self.run)? {
+                run.submitted += 1;
+            }
+            if !adopt_family(transaction, &root, item, &mut self.parts)? {
+                self.inheritance = Inheritance::default();
+                remove_family(transaction, &root.id, &self.run)?;
+                return transaction.enter_all(&Item {
+                    files: root.files,
+                    fingerprint: root.fingerprint,
+                    ..item.clone()
+                });
+            }
+            root = transaction.view().indexed_item(root.id.as_bytes())?;
+        }
+
+        let mut items = transaction.view().family_of(&root.id, Some(root.clone()))?;
+        let name = if root.belongs_to(&self.run) {
+            &self.run
+        } else {
+            &root.run
+        };
+        let is_superseded = transaction.run(name)?.is_some_and(|run| run.superseded);
+        if self.refreshed_runs.insert(name.clone()) && !is_superseded {
+            if let Some(run) = transaction.run(name)? {
+                run.sequence = sequence;
+            }
+            items.extend(brief_results_of_run(transaction, name)?);
+        }
+        self.refresh(transaction, items, item.origin.as_ref(), renews)
+    }
+
+    /// Starts the items again whose results do not count, and ranks all of them as the latest version.
+    fn refresh(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        mut items: Vec<Item>,
+        origin: Option<&Origin>,
+        renews: bool,
+    ) -> Result<()> {
+        let mut stale = Vec::new();
+        for item in &mut items {
+            if let Some(origin) = origin {
+                // The result of a large `reduce` is not written again. It ranks by the record of its submission.
+                if !transaction.cache.is_brief(&item.id) {
+                    item.origin = Some(origin.clone());
+                    transaction.update(item)?;
+                }
+                transaction.publications().protect(item, origin)?;
+            }
+            let is_outdated = renews && transaction.layout.is_outdated(item);
+            if is_outdated
+                || item.state == State::Cancelled
+                || is_overwritten(transaction.view(), item)?
+            {
+                stale.push(&*item);
+            }
+        }
+
+        for item in stale {
+            self.inheritance = Inheritance::default();
+            if item.state == State::Leased {
+                transaction.revoke(&item.id, Duration::ZERO)?;
+            } else if why_not_renewable(transaction.view(), item)?.is_some() {
+                // The other parts of a join are unknown.
+                make_again(transaction, &item.root, Again::All)?;
+            } else {
+                try_again(transaction, &item.id)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Restarts the items in these stages that follow from the `reduce` of the input `id`, once for each call.
+    pub(crate) fn repeat_results_of_run(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        id: &ItemId,
+        stages: &[StagePosition],
+    ) -> Result<()> {
+        let run = transaction.view().indexed_item(id.as_bytes())?.run;
+        if !self.repeated_runs.insert(run.clone()) {
+            return Ok(());
+        }
+        let call_began_at = transaction
+            .run(&self.run)?
+            .map_or(WallMs::ZERO, |it| it.created_at);
+        for item in brief_results_of_run(transaction, &run)? {
+            let is_chosen = transaction
+                .layout
+                .stage_of(&item)
+                .is_some_and(|at| stages.contains(&at));
+            let is_earlier = run == self.run || item.started_at < call_began_at;
+            if is_chosen && is_earlier && !item.worker.is_empty() {
+                transaction.revoke(&item.id, Duration::ZERO)?;
+                try_again(transaction, &item.id)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Marks the submission that has the previous item from the source of `item`.
+fn overtake_source(transaction: &mut Transaction<'_>, source: &str, item: &Item) -> Result<()> {
+    let stages = &transaction.layout.pipeline.stages;
+    if !stages.iter().any(Stage::collects_runs) || !stages.iter().any(Stage::replaces) {
+        return Ok(());
+    }
+    if let Some(id) = Versions::new(transaction.records).take_source(source, &item.id)?
+        && let Some(previous) = transaction.view().family(&id)?.pop()
+        && previous.run != item.run
+    {
+        transaction.change_runs(&previous, |run| run.overtaken = true)?;
+    }
+    Ok(())
+}

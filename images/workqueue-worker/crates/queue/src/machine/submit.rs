@@ -1,0 +1,199 @@
+//! Handles a submission: new items enter the first stages, and known items go to [`super::reruns`].
+
+use std::time::Duration;
+
+use anyhow::Result;
+use timestamps::WallMs;
+
+use super::Transaction;
+use super::message::{Again, Receipt, Reply, Submission, Submitted};
+use super::reruns::call::Call;
+use super::reruns::inheritance::Inheritance;
+use super::reruns::requeue::{make_again, why_not_renewable};
+use super::reruns::versions::Versions;
+use super::store::key;
+use super::store::remembered::is_remembered;
+use super::view::View;
+use crate::id::{ID_BYTES_MAX, RunName};
+use crate::item::{Content, File, Item};
+use crate::name::is_inside;
+
+pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) -> Result<Reply> {
+    if let Some(item) = submission.items.iter().find(|item| !is_valid(item)) {
+        let id = item.id.escape_debug();
+        return Ok(Reply::Refused(format!(
+            "invalid item \"{id}\": expected an id of 1 to {ID_BYTES_MAX} bytes without \
+             control characters, at least one file, relative file names without `..`, and a \
+             priority from 0 to 9"
+        )));
+    }
+    let name = match submission.run.as_str() {
+        "" => format!("run-{}", transaction.summary.last_sequence() + 1).into(),
+        _ => submission.run,
+    };
+    let is_open = transaction.run(&name)?.map(|run| run.open);
+    for submitted in &submission.items {
+        if let Some(reason) =
+            why_refused(transaction.view(), submitted, &name, is_open == Some(false))?
+        {
+            return Ok(Reply::Refused(reason));
+        }
+    }
+    if is_open.is_none() {
+        transaction.open_run(&name)?;
+    }
+
+    let mut call = Call::new(&name, is_open != Some(false));
+    (call.parts, call.inheritance) = transaction.cache.take_parts(&name);
+    call.has_invalidations = submission.items.iter().any(|it| it.version.is_some())
+        && Versions::new(transaction.records).has_invalidations()?;
+    let mut receipt = Receipt {
+        run: name.clone(),
+        new: 0,
+        known: 0,
+    };
+    // A `reduce` inherits from the item that ends last, which may be the submission itself.
+    let mut last = Item::for_run(&name);
+    let may_inherit = submission.items.iter().all(allows_inheritance);
+    for mut submitted in submission.items {
+        let again = submitted.again;
+        let rerun = call.rerun_for(transaction, &submitted)?;
+        let version = submitted.version.take();
+        let mut item = fresh(submitted, &name, transaction.now);
+        if rerun.joins || rerun.repeats || version.as_ref().is_some_and(|it| it.renews) {
+            call.replay(transaction, &item.id, &rerun)?;
+        }
+        if let Some(version) = &version {
+            call.make_current(transaction, &mut item, version)?;
+            last = Item {
+                root: name.as_str().into(),
+                ..item.follower()
+            };
+        }
+
+        if transaction.records.get(&key::item(&item.id))?.is_some() {
+            receipt.known += 1;
+            update_fingerprint(transaction, &item)?;
+            if let Some(again) = again {
+                make_again(transaction, &item.id, again)?;
+            }
+            if !rerun.forced.is_empty() {
+                call.repeat_results_of_run(transaction, &item.id, &rerun.forced)?;
+            }
+        } else if item.remember && is_remembered(transaction.records, transaction.now, &item.id)? {
+            receipt.known += 1;
+        } else {
+            receipt.new += 1;
+            transaction.enter_all(&item)?;
+        }
+    }
+    if let Some(run) = transaction.run(&name)? {
+        run.submitted += receipt.new;
+    }
+    for held in call.held.values() {
+        transaction.release_reduces(held)?;
+    }
+    if !may_inherit {
+        call.inheritance = Inheritance::default();
+    }
+    if submission.more {
+        for changed in call.held.keys().chain(&call.refreshed_runs) {
+            call.parts.forget(changed);
+        }
+        transaction
+            .cache
+            .keep_parts(name, call.parts, call.inheritance);
+    } else {
+        transaction.close_run(&last)?;
+        call.inheritance.apply(transaction, &name)?;
+    }
+    Ok(Reply::Submitted(receipt))
+}
+
+fn update_fingerprint(transaction: &mut Transaction<'_>, submitted: &Item) -> Result<()> {
+    if !submitted.fingerprint.is_empty()
+        && let Some(mut known) = transaction.view().item(&submitted.id)?
+        && known.fingerprint != submitted.fingerprint
+    {
+        known.fingerprint.clone_from(&submitted.fingerprint);
+        transaction.update(&known)?;
+    }
+    Ok(())
+}
+
+/// Returns why the submission `run` cannot take an item. A closed one accepts repeated requests, whose responses
+/// may have been lost.
+fn why_refused(
+    view: View<'_>,
+    submitted: &Submitted,
+    run: &RunName,
+    is_closed: bool,
+) -> Result<Option<String>> {
+    if let Some(stage) = &submitted.again_from
+        && view.layout.pipeline.position(stage).is_none()
+    {
+        return Ok(Some(view.layout.unknown_stage(stage)));
+    }
+    let joins = submitted.version.as_ref().is_some_and(|it| it.joins);
+    let item = view.item(&submitted.id)?;
+    let is_added = item
+        .as_ref()
+        .is_none_or(|item| joins && !item.belongs_to(run));
+    if is_added && is_closed {
+        return Ok(Some(format!(
+            "submission {run} is complete and takes no new files; use another name"
+        )));
+    }
+
+    // Clients leave out the content of the items that the queue knows.
+    let lacks_content = |file: &File| file.size > 0 && file.content == Content::default();
+    let repeats = submitted.again.is_some() || submitted.again_from.is_some();
+    let may_be_known = submitted.version.is_some() || repeats;
+    match item {
+        Some(item) if repeats && !is_added => why_not_renewable(view, &item),
+        None if may_be_known && submitted.files.iter().any(lacks_content) => Ok(Some(format!(
+            "item {} has just expired from the queue; repeat the command",
+            submitted.id
+        ))),
+        _ => Ok(None),
+    }
+}
+
+fn is_valid(item: &Submitted) -> bool {
+    !item.id.is_empty()
+        && item.id.len() <= ID_BYTES_MAX
+        && !item.id.chars().any(char::is_control)
+        && !item.files.is_empty()
+        && item.files.iter().all(|file| is_inside(&file.name))
+        && item.priority <= 9
+}
+
+fn allows_inheritance(item: &Submitted) -> bool {
+    item.again != Some(Again::All)
+        && item
+            .version
+            .as_ref()
+            .is_some_and(|it| it.renews && it.inherits)
+}
+
+fn fresh(submitted: Submitted, run: &RunName, now: WallMs) -> Item {
+    let in_ms = |wait: u64| match wait {
+        0 => WallMs::ZERO,
+        _ => now + Duration::from_millis(wait),
+    };
+    let name = submitted.files.first().map(|file| file.name.clone());
+    Item {
+        id: submitted.id.clone(),
+        run: run.to_owned(),
+        root: submitted.id,
+        name: name.unwrap_or_default(),
+        files: submitted.files.into(),
+        meta: submitted.meta,
+        priority: submitted.priority,
+        due_at: in_ms(submitted.delay_ms),
+        expires_at: in_ms(submitted.ttl_ms),
+        remember: submitted.remember,
+        fingerprint: submitted.fingerprint,
+        ..Item::default()
+    }
+}
