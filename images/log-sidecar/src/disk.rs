@@ -11,6 +11,7 @@ mod missed;
 pub(crate) mod mounts;
 mod offset_reader;
 mod saved_holes;
+mod space;
 mod text_end;
 mod writers;
 

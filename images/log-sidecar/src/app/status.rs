@@ -77,6 +77,14 @@ pub(super) fn describe(tailer: &Tailer, facts: &mut Facts) {
         );
         facts.report(Level::Warning, "reading", &text, GIVE_MORE_CPU);
     }
+    for path in &snapshot.full_volumes {
+        let cause = format!(
+            "the volume of {} is full, so the application may fail to write its logs",
+            path.display()
+        );
+        let remedy = "free space or inodes there, or enlarge the volume; rotate the logs, and consider `delete-after`";
+        facts.report(Level::Warning, "log volume", &cause, remedy);
+    }
     add_losses(&snapshot, facts);
     add_files(&snapshot, facts);
 }

@@ -153,6 +153,7 @@ impl Tailer {
         snapshot.overdue_without_pauses = snapshot.pauses.subtract_from(lag.overdue, now.monotonic);
         snapshot.lost = lost.into();
         snapshot.incidents.clone_from(tail.incidents());
+        snapshot.full_volumes = tail.disk().full_volumes();
         let unmatched = tail.disk().unmatched();
         snapshot
             .unmatched

@@ -27,7 +27,7 @@ use super::offset_reader::OffsetReader;
 use super::saved_holes::{SavedHoles, SavedPart};
 use super::text_end::TextEnd;
 use super::writers::{WatchedFile, WriterWatch};
-use super::{metadata, missed, mounts};
+use super::{metadata, missed, mounts, space};
 use crate::config::Logs;
 use crate::pattern::Entry;
 
@@ -58,6 +58,8 @@ pub(crate) struct Local {
     found_count: AtomicUsize,
     /// The patterns that have matched nothing in the last search.
     unmatched: Mutex<Vec<String>>,
+    /// One path on each volume that was full in the last search.
+    full_volumes: Mutex<Vec<PathBuf>>,
     /// See [`Disk::open_max`].
     open_max: usize,
     contents: Arc<Contents>,
@@ -129,6 +131,11 @@ impl Local {
     /// The patterns that have matched nothing in the last search.
     pub(crate) fn unmatched(&self) -> Vec<String> {
         self.unmatched.lock().clone()
+    }
+
+    /// One path on each volume that was full in the last search.
+    pub(crate) fn full_volumes(&self) -> Vec<PathBuf> {
+        self.full_volumes.lock().clone()
     }
 
     /// Reads the kernel's events about writers. The kernel drops events if they are not read every few seconds.
@@ -270,6 +277,8 @@ impl Disk for Local {
                 watch.note_linked(&file.path);
             }
         }
+        let bases = self.logs.iter().map(|logs| logs.path.base());
+        *self.full_volumes.lock() = space::full_volumes(bases, &found);
         (found, unread)
     }
 

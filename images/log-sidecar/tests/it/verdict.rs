@@ -181,3 +181,40 @@ fn an_archive_on_an_anonymous_volume_is_a_warning() {
         });
     }
 }
+
+#[test]
+fn a_log_volume_without_space_or_inodes_is_a_warning_until_it_is_freed() {
+    testing::needs::namespaces(&["-rm"]);
+    for limit in ["size=64k", "nr_inodes=4"] {
+        let rig = Rig::new(CONFIG);
+        let script = format!(
+            "mount -t tmpfs -o {limit} logs \"$0\" && cd \"$0\" && echo line > a.log && touch b.log && \
+             {{ head -c 100000 /dev/zero > filler; exec \"$@\"; }}"
+        );
+        let mut run = rig.command(&["run", "--probe-addr=127.0.0.1:0", "--log-format=json"]);
+        run.env("LOG_SIDECAR_ADMIN_ADDR", "127.0.0.1:0");
+        let logs = rig.logs();
+        let wrapper = [
+            "unshare",
+            "-rm",
+            "sh",
+            "-c",
+            &script,
+            logs.to_str().unwrap(),
+        ];
+        let sidecar = Child::start(child::through(&wrapper, &run));
+        let status = || http::get(sidecar.address("admin"), "/mgmt/v1/status").unwrap();
+        wait::until("the warning", || {
+            let status = status();
+            status.json()["service"]["level"] == "warning" && status.text().contains("logs is full")
+        });
+
+        // Renaming a log causes a search at once.
+        let volume = format!("/proc/{}/cwd", sidecar.pid());
+        fs::remove_file(format!("{volume}/filler")).unwrap();
+        fs::rename(format!("{volume}/b.log"), format!("{volume}/c.log")).unwrap();
+        wait::until("the warning ends", || {
+            status().json()["service"]["level"] == "ok"
+        });
+    }
+}
