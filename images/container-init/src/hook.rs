@@ -1,7 +1,7 @@
 //! Hooks: commands and URLs with which the program is drained, and its state is saved and restored.
 
 use std::fs::File;
-use std::io::{Seek, Write};
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
@@ -11,6 +11,7 @@ use crate::commands::CommandError;
 use crate::invalid_value::InvalidValue;
 use crate::probe::{self, Probe};
 use crate::program::Program;
+use crate::scratch;
 
 /// Time between two tries to reach a program that is still starting.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -101,8 +102,8 @@ impl Program {
         output: Option<&File>,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        if let Some(mut input) = input {
-            input.rewind().map_err(anyhow::Error::from)?;
+        if let Some(input) = input {
+            scratch::rewind(input).map_err(anyhow::Error::from)?;
         }
         let request = async {
             match hook {

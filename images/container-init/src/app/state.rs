@@ -198,7 +198,14 @@ impl State {
                 remedy,
             );
         }
-        self.refusals.lock().describe(facts);
+        let refused_files = self
+            .context
+            .shared
+            .save_dir
+            .as_deref()
+            .map(kept::refused)
+            .unwrap_or_default();
+        self.refusals.lock().describe(&refused_files, facts);
         if self.context.args.restore.is_some() && *self.origin.lock() == Origin::Unknown {
             let reason = "not restored, because the program started long before this sidecar";
             let remedy =
@@ -446,6 +453,7 @@ impl SavedState for State {
         };
         let mut saved = scratch::file(self.context.shared.save_dir.as_deref())?;
         let bytes = io::copy(input, &mut saved)?;
+        let detector = scratch::ReadDetector::new(&saved);
 
         let pid = program.pid();
         let is_starting = self.is_starting.load(Ordering::Relaxed);
@@ -458,10 +466,9 @@ impl SavedState for State {
         };
         let Err(failure) = result else {
             *self.refusals.lock() = Refusals::default();
-            // A command shares the offset of its standard input with this process.
             if is_starting
                 && bytes > 0
-                && saved.stream_position()? == 0
+                && !detector.was_read()?
                 && let Some(dir) = &self.context.shared.save_dir
             {
                 let copy = keep_unread(dir)?;

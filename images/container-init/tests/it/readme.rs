@@ -60,13 +60,22 @@ fn the_hooks_of_the_manual_keep_the_data_of_redis() {
            INIT=$!
            until redis-cli -p 6379 -e PING > /dev/null 2>&1; do sleep 1; done
            redis-cli -p 6379 \"$@\"
+           until container-init healthcheck > /dev/null 2>&1; do sleep 1; done
+           container-init ctl status | grep -o 'state.unread.[0-9]' | uniq || true
            kill $INIT
            wait $INIT
          }}
+         run_redis_for SET apple green
+         cp data/dump.rdb older.rdb
          run_redis_for SET apple red
          rm data/dump.rdb
+         run_redis_for GET apple
+         cp older.rdb data/dump.rdb
+         run_redis_for GET apple
+         rm data/dump.rdb
+         mv state/container-init.state.unread.1 state/container-init.state
          run_redis_for GET apple"
     );
-    example.output = Some("OK\nred".to_owned());
+    example.output = Some("OK\nOK\nred\ngreen\nstate.unread.1\nred".to_owned());
     run_on_free_ports(vec![example]);
 }

@@ -303,6 +303,62 @@ fn twenty_skipped_restores_neither_lose_the_data_nor_fill_the_disk() {
 }
 
 #[test]
+fn a_state_is_unread_only_if_no_path_to_it_was_read() {
+    for (command, is_read) in [
+        ("cp /dev/stdin memory", true),
+        ("cat /dev/fd/0 > memory", true),
+        ("dd if=/proc/self/fd/0 of=memory", true),
+        ("test -s /dev/stdin", false),
+        ("true < /dev/stdin", false),
+    ] {
+        let dir = tempdir().unwrap();
+        let dir = dir.path();
+        save_41_orders(dir);
+        let restore = format!("--restore=exec:{command}");
+        let wrapped = Wrapped::ready(dir, &with_program(&[DIR, SAVE, &restore]));
+        assert_eq!(read(dir, "memory") == "41 orders", is_read, "{command}");
+        assert_ne!(
+            wrapped.ctl("status").contains("has not read it"),
+            is_read,
+            "{command}"
+        );
+        assert_ne!(
+            dir.join(format!("{STATE}.unread.1")).exists(),
+            is_read,
+            "{command}"
+        );
+    }
+}
+
+#[test]
+fn the_status_points_to_a_refused_state_while_its_file_exists() {
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
+    save_41_orders(dir);
+    fs::write(dir.join("memory"), "no orders").unwrap();
+    for _ in 0..2 {
+        Wrapped::ready(dir, &with_program(&[DIR, SAVE, "--restore=exec:false"])).stop();
+    }
+
+    let mut wrapped = Wrapped::ready(dir, &with_program(&[DIR, SAVE, RESTORE]));
+    wrapped.ctl("state save");
+    assert!(wrapped.ctl("status").contains("state.refused was refused"));
+    assert_eq!(wrapped.metric("mgmt_service_level"), Some(1.0));
+
+    wrapped.stop();
+    fs::rename(dir.join(format!("{STATE}.refused")), dir.join(STATE)).unwrap();
+    let wrapped = Wrapped::ready(dir, &with_program(&[DIR, SAVE, RESTORE]));
+    assert_eq!(read(dir, "memory"), "41 orders");
+    assert!(
+        wrapped
+            .ctl("status")
+            .contains("state.refused.2 was refused")
+    );
+    fs::remove_file(dir.join(format!("{STATE}.refused.2"))).unwrap();
+    assert!(!wrapped.ctl("status").contains("was refused"));
+}
+
+#[test]
 fn a_restore_after_startup_outlasts_the_hook_timeout() {
     let dir = tempdir().unwrap();
     let dir = dir.path();

@@ -27,6 +27,7 @@ check-every: 500ms
 check-timeout: 30s
 watch-interval: 100ms
 ";
+const REFUSED: &str = "state/container-init.state.refused";
 const PROGRAM: &str = "test ! -e no-program && echo $$ > pid && exec sleep 600";
 
 struct Container {
@@ -193,8 +194,9 @@ const FAULTS: &[Fault<Container>] = &[
         repair: |it| {
             it.remove("no-restore");
             it.init.until_status("/readyz", 200);
-            let file = it.dir.path().join("state/container-init.state.refused");
+            let file = it.dir.path().join(REFUSED);
             it.init.ctl(&format!("state restore {}", file.display()));
+            it.remove(REFUSED);
         },
     },
     Fault {
@@ -211,6 +213,7 @@ const FAULTS: &[Fault<Container>] = &[
             it.remove("no-restore");
             it.init.until_status("/readyz", 200);
             it.init.ctl("state save");
+            it.remove(REFUSED);
         },
     },
     Fault {
@@ -221,6 +224,7 @@ const FAULTS: &[Fault<Container>] = &[
         repair: |it| {
             it.init.until_status("/readyz", 200);
             it.init.ctl("state save");
+            it.remove(REFUSED);
         },
     },
     Fault {

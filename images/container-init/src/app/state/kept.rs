@@ -1,17 +1,35 @@
 //! Keeps copies of saved states that the program may never have had, because the next save replaces the file.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
 const STATE: &str = "container-init.state";
+const REFUSED: &str = "container-init.state.refused";
 /// The names of unread states begin with this, and end with a number that grows.
 const UNREAD: &str = "container-init.state.unread.";
 
 /// Whether an earlier start has refused the state in `dir`, and nothing was saved since.
 pub(super) fn has_only_refused(dir: &Path) -> bool {
-    !dir.join(STATE).exists() && dir.join(format!("{STATE}.refused")).exists()
+    !dir.join(STATE).exists() && !refused(dir).is_empty()
+}
+
+/// The states in `dir` that a start has refused. All but the first one have a number.
+pub(super) fn refused(dir: &Path) -> BTreeSet<PathBuf> {
+    let is_refused = |name: &str| match name.rsplit_once('.') {
+        Some((REFUSED, number)) => number.parse::<u64>().is_ok(),
+        _ => name == REFUSED,
+    };
+    let entries = fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .map_while(Result::ok);
+    entries
+        .filter(|entry| entry.file_name().to_str().is_some_and(is_refused))
+        .map(|entry| entry.path())
+        .collect()
 }
 
 /// Copies a state that a save is about to replace.

@@ -1,5 +1,6 @@
 //! Reports in the status that the program has not got a saved state.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Instant;
 
@@ -23,11 +24,20 @@ impl Refusals {
         self.unread = None;
     }
 
-    pub(super) fn describe(&self, facts: &mut Facts) {
+    pub(super) fn describe(&self, refused_files: &BTreeSet<PathBuf>, facts: &mut Facts) {
         if let Some(reason) = &self.at_start {
             let remedy = "run `ctl state restore` with the file *.refused, or `ctl state save` to keep the present \
                           data; a command that needs the running program requires --restore-after-startup";
             facts.report(Level::Trouble, "saved state", reason, remedy);
+        } else if let Some(file) = refused_files.first() {
+            // A later save or restore may be that of an empty program, so only the user knows whether data is missing.
+            let cause = format!(
+                "{} was refused, and may have data that the program lacks",
+                file.display()
+            );
+            let remedy = "if data is missing, stop the container, rename that file to container-init.state, and remove \
+                          data that makes --restore skip it; otherwise delete the file";
+            facts.report(Level::Warning, "saved state", &cause, remedy);
         }
         if let Some(copy) = &self.unread {
             let cause = format!(
