@@ -78,7 +78,8 @@ impl SignalActions {
     }
 
     /// Acts on each signal of the channel, until that is closed.
-    pub async fn run(self: Arc<Self>, mut signals: mpsc::UnboundedReceiver<Signal>) {
+    /// `on_stop` is called for each signal that requests a shutdown.
+    pub async fn run(self: Arc<Self>, mut signals: mpsc::UnboundedReceiver<Signal>, on_stop: fn()) {
         while let Some(signal) = signals.recv().await {
             tracing::info!(target: "management", %signal, "signal received");
             if matches!(signal, Signal::Term | Signal::Int) {
@@ -87,6 +88,7 @@ impl SignalActions {
                 }
                 // `Request::StopSignal` is allowed in every state, so there is no error to handle.
                 let _ = self.lifecycle.request(Request::StopSignal);
+                on_stop();
             } else if let Some(action) = self.action(signal) {
                 action();
             } else {

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::path::Path;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches as _, Subcommand as _};
+use operator_tools::pod::memory;
 use operator_tools::{ctl, healthcheck, replicate};
 use settings::{
     CommandLine, ConfigError, Effective, Environment, FileSettings, Image, LoadError, Location,
@@ -23,6 +24,9 @@ pub(crate) use shared::bare_command;
 pub trait ImageArgs: Args {
     /// The subcommands that only this image has, or `()` for none.
     type Subcommand: clap::Subcommand + Debug + Send + Sync;
+
+    /// The names of the subcommands that run a service. The others are one-off commands, whose failure the pod ignores.
+    const SERVICES: &[&str] = &[];
 }
 
 /// The result of loading the configuration: a health check, a `ctl` command, or a run of the image.
@@ -147,11 +151,17 @@ pub fn load_with_ctl<A: ImageArgs, C: clap::Subcommand + ctl::ImageCommand>(
         .skip(1)
         .take_while(|word| *word != "--")
         .any(|word| word == "healthcheck");
+    let first_subcommand = argv
+        .iter()
+        .skip(1)
+        .take_while(|word| *word != "--")
+        .find_map(|word| Some(command.find_subcommand(word)?.get_name().to_owned()));
     let mut command_line = CommandLine::new(image, command, argv, env);
 
     // The flags of `ctl` are read apart, because an image may have flags with the same names and other meanings, such
     // as `--url`.
     if let Some((typed, words)) = command_line.split_at_subcommand("ctl") {
+        memory::run_as_command();
         let matches = ctl::full_command::<C>(image).try_get_matches_from(words)?;
         let settings = command_line
             .config_path(&typed)
@@ -167,7 +177,14 @@ pub fn load_with_ctl<A: ImageArgs, C: clap::Subcommand + ctl::ImageCommand>(
         return Ok(Invocation::Ctl(Box::new(request)));
     }
 
-    let typed = match command_line.parse_typed() {
+    let typed = command_line.parse_typed();
+    let subcommand = typed
+        .as_ref()
+        .map_or(first_subcommand.as_deref(), ArgMatches::subcommand_name);
+    if subcommand.is_some_and(|name| !A::SERVICES.contains(&name)) {
+        memory::run_as_command();
+    }
+    let typed = match typed {
         Ok(typed) => typed,
         Err(error) if error.use_stderr() && names_healthcheck => {
             return Ok(Invocation::Healthcheck(Err(error.into())));

@@ -36,7 +36,7 @@ pub fn main<A: ImageArgs>(
     match load() {
         Err(error) => {
             termination::set(image.name, Topic::Error, error.failure().as_deref());
-            // Without a parsed command line, only the lack of a subcommand shows that the service was to start.
+            // `load` has marked the known one-off commands. Any other first word may be a mistyped one.
             let is_service = std::env::args_os()
                 .nth(1)
                 .is_none_or(|first| first.as_encoded_bytes().starts_with(b"-"));

@@ -310,9 +310,16 @@ impl Builder {
         if let Err(error) = &announcement {
             tracing::warn!(target: "management", %error, "announcing this process failed; `ctl pod` will not show it");
         }
-        if !is_detached
-            && let Ok(memory) = pod::memory::Memory::join(parts.api.process.image.name, admin_addr)
-        {
+        let admin_flag = self.effective.get("admin-addr");
+        let newcomer = pod::memory::Newcomer {
+            image: parts.api.process.image.name,
+            admin: admin_addr,
+            has_named_port: self.shared.admin_addr.port() != 0
+                && admin_flag.is_some_and(|it| it.source != Source::Default),
+            settings: &self.effective,
+            in_kubernetes: self.shared.kubernetes,
+        };
+        if !is_detached && let Some(memory) = pod::memory::Memory::join(&newcomer) {
             parts
                 .api
                 .tasks
@@ -337,6 +344,7 @@ impl Builder {
             parts,
             runtime: runtime_handle,
         };
+        handle.add_status(pod::crashes::describe);
         if let Some(dir) = &self.shared.save_dir {
             handle.add_data_dir("the saved state", dir);
         }

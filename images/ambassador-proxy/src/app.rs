@@ -45,6 +45,9 @@ pub fn main() -> ExitCode {
     let mut invalid_file = None;
     let load = || {
         config::load().inspect_err(|error| {
+            if args::tests_conf() {
+                management::pod::memory::run_as_command();
+            }
             if let LoadError::Config(error) = error
                 && let Location::File(path, _) = error.location()
             {
@@ -63,6 +66,9 @@ pub fn main() -> ExitCode {
 fn dispatch(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     if loaded.args.version || loaded.args.describe_stats {
         return offline::describe(&loaded.args);
+    }
+    if loaded.args.test_conf {
+        management::pod::memory::run_as_command();
     }
     match &loaded.subcommand {
         Subcommand::Run => {

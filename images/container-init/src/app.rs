@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::FromArgMatches;
-use management::pod::memory::{self, Absence};
+use management::pod::memory::{self, Absence, ProgramExit};
 use management::{
     Builder, ConfigError, Loaded, Location, Subcommand, docs, duration, pod_page, published,
 };
@@ -183,11 +183,8 @@ fn run(loaded: Loaded<Args>, config: Config) -> Result<u8> {
     let interface = start::interface_and_program(loaded, &mut supervisor, tee.as_ref())?;
 
     let mut exit_code = supervisor.run();
-    if exit_code != 0 && !supervisor.is_stopping() {
-        if wants_interface {
-            memory::report_failed_start(IMAGE.name, Absence::Failed);
-        }
-        memory::exit_as_failed();
+    if wants_interface {
+        report_to_pod(&supervisor, exit_code);
     }
     let interface = interface.filter(|_| supervisor.has_interface());
     if let Some(interface) = &interface {
@@ -202,6 +199,23 @@ fn run(loaded: Loaded<Args>, config: Config) -> Result<u8> {
     program.is_unfinished.store(false, Ordering::Relaxed);
     drop(supervisor);
     Ok(interface.map_or(exit_code, |interface| interface.finish(exit_code)))
+}
+
+/// Tells the other processes of the pod how the program has exited.
+fn report_to_pod(supervisor: &Supervisor, exit_code: u8) {
+    let exit = if supervisor.is_stopping() {
+        ProgramExit::Stopped
+    } else if exit_code == 0 {
+        ProgramExit::Succeeded
+    } else if supervisor.was_program_killed() {
+        ProgramExit::Killed
+    } else {
+        ProgramExit::Failed
+    };
+    if matches!(exit, ProgramExit::Failed | ProgramExit::Killed) {
+        memory::report_failed_start(IMAGE.name, Absence::Failed);
+    }
+    memory::report_program_exit(exit);
 }
 
 /// Waits until the last output of the program is copied.

@@ -56,6 +56,8 @@ pub(crate) trait Observer {
     fn exited(&self, exit_code: u8);
     /// The program has exited outside a stop, soon after this signal was passed on to it.
     fn exited_after_signal(&self, signal: Signal, has_succeeded: bool);
+    /// The program of a sidecar has exited with an unknown code, and the sidecar waits for its next start.
+    fn followed_program_exited(&self);
     /// A sidecar has not found its program.
     fn explain_missing_program(&self, reason: &str);
     /// The program is about to be restarted. Returns true if that must wait for [`Event::Start`].

@@ -93,7 +93,10 @@ impl ManagementThread {
         let logs = parts.logs.clone();
         tasks.spawn(async move { logs.expire().await });
         if let Some(signals) = self.signals {
-            tasks.spawn(Arc::clone(&parts.signals).run(signals));
+            tasks.spawn(
+                Arc::clone(&parts.signals)
+                    .run(signals, operator_tools::pod::memory::report_stop_signal),
+            );
         }
 
         let reason = driver::run(&parts.api.lifecycle, &parts.api.store, tasks).await;

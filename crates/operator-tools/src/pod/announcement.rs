@@ -51,6 +51,15 @@ pub(crate) async fn find() -> Result<Announcements, Problem> {
     })
 }
 
+/// Whether a process of this image runs at another address than `own`.
+pub(super) fn has_sibling(image: &str, own: Option<SocketAddr>) -> bool {
+    let announced = File::open(SOCKETS).and_then(|file| read(BufReader::new(file)));
+    announced
+        .unwrap_or_default()
+        .iter()
+        .any(|(admin, other)| other == image && Some(*admin) != own)
+}
+
 fn read(sockets: impl BufRead) -> io::Result<Announcements> {
     let mut found = Announcements::new();
     for line in sockets.split(b'\n') {

@@ -9,17 +9,20 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{self, UnixDatagram};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Resource, getrlimit};
 use serde::{Deserialize, Serialize};
+use settings::Effective;
 use tokio::io::Interest;
 
-use super::announcement::{PROCESSES_MAX, is_image_name, sockets};
+use super::announcement::{PROCESSES_MAX, has_sibling, is_image_name, sockets};
+use super::crashes::{self, Crashes, ProgramId};
+use super::launch::Launch;
 pub use super::members::Absence;
-use super::members::{Member, Members};
+use super::members::{Departure, Member, Members};
 
 /// Images of different versions share a pod, so these names and [`Message`] must stay.
 const PREFIX: &str = "container-patterns/memory/";
@@ -38,8 +41,56 @@ static OWN: Mutex<Own> = Mutex::new(Own::Unknown);
 
 enum Own {
     Unknown,
-    Running { member: Member, socket: String },
+    /// The process is a one-off command, whose result the pod ignores.
+    Command,
+    Running {
+        identity: Identity,
+        socket: String,
+    },
     Exiting,
+}
+
+struct Identity {
+    member: Member,
+    program: ProgramId,
+    role: Role,
+}
+
+/// Whether the pod needs a process.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Role {
+    Service,
+    /// A user may have started the process, which has its own port or is the only one of its image.
+    Manual,
+    /// A user may have started the process beside a member of the same image, without naming a port for it.
+    Guest,
+}
+
+/// A process that joins the pod.
+pub struct Newcomer<'a> {
+    /// The name of the image.
+    pub image: &'a str,
+    /// The address of the admin interface.
+    pub admin: SocketAddr,
+    /// Whether the user has chosen the admin port.
+    pub has_named_port: bool,
+    /// The settings, by which the neighbours recognize the process after a restart.
+    pub settings: &'a Effective,
+    /// Whether the process runs in Kubernetes, where no one-off container joins a pod.
+    pub in_kubernetes: bool,
+}
+
+/// How the program of a wrapper has exited.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum ProgramExit {
+    /// The program was asked to stop.
+    Stopped,
+    /// The exit code is 0.
+    Succeeded,
+    /// The exit code reports an error.
+    Failed,
+    /// A signal such as SIGKILL or SIGSEGV has terminated the program.
+    Killed,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -48,14 +99,23 @@ enum Message {
     /// A new process, to which each other one responds with `Running`.
     Started {
         member: Option<Member>,
+        program: Option<ProgramId>,
         socket: String,
     },
     Running {
         member: Member,
+        program: Option<ProgramId>,
+        socket: String,
+    },
+    /// A further response to `Started`, if the new process keeps crashing.
+    CrashLoop(Crashes),
+    Stopping {
         socket: String,
     },
     Stopped {
         socket: String,
+        #[serde(default)]
+        departure: Departure,
     },
     FailedToStart {
         image: String,
@@ -75,18 +135,44 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Joins the pod as a process with a management interface.
-    ///
-    /// # Errors
-    /// The kernel refuses the socket.
-    pub fn join(image: &str, admin: SocketAddr) -> io::Result<Self> {
-        Self::open(Some(Member {
-            image: image.to_owned(),
-            admin: Some(admin),
+    /// Joins the pod as a process with a management interface. Returns `None` for a one-off command, or if the kernel
+    /// refuses the socket.
+    #[must_use]
+    pub fn join(newcomer: &Newcomer<'_>) -> Option<Self> {
+        if matches!(*OWN.lock(), Own::Command) {
+            return None;
+        }
+        let program = ProgramId::of_this_process(newcomer.image, newcomer.settings);
+        let launch = Launch::of_this_process();
+        if launch != Launch::Nested {
+            crashes::load(program, newcomer.in_kubernetes);
+        }
+
+        let role = match launch {
+            Launch::Service => Role::Service,
+            Launch::Attached if newcomer.in_kubernetes => Role::Service,
+            _ if newcomer.has_named_port || !has_sibling(newcomer.image, Some(newcomer.admin)) => {
+                Role::Manual
+            }
+            Launch::Nested => Role::Guest,
+            Launch::Attached => {
+                run_as_command();
+                return None;
+            }
+        };
+        let member = Member {
+            image: newcomer.image.to_owned(),
+            admin: Some(newcomer.admin),
+        };
+        Self::open(Some(Identity {
+            member,
+            program,
+            role,
         }))
+        .ok()
     }
 
-    fn open(member: Option<Member>) -> io::Result<Self> {
+    fn open(identity: Option<Identity>) -> io::Result<Self> {
         if getrlimit(Resource::Nofile)
             .current
             .is_some_and(|limit| limit < DESCRIPTORS_MIN)
@@ -95,16 +181,18 @@ impl Memory {
         }
         let (socket, name) = bind(PREFIX)?;
         socket.set_nonblocking(true)?;
-        if let Some(member) = member.clone() {
+        let started = Message::Started {
+            member: identity.as_ref().map(|it| it.member.clone()),
+            program: identity.as_ref().map(|it| it.program),
+            socket: name.clone(),
+        };
+        if let Some(identity) = identity {
             *OWN.lock() = Own::Running {
-                member,
+                identity,
                 socket: name.clone(),
             };
         }
-        broadcast(&Message::Started {
-            member,
-            socket: name.clone(),
-        });
+        broadcast(&started);
         Ok(Self {
             socket,
             name,
@@ -157,8 +245,12 @@ impl Memory {
 
         let now = Instant::now();
         for message in &messages {
-            if let Some(Message::Stopped { socket }) = message {
-                self.members.stopped(socket, now);
+            match message {
+                Some(Message::Stopping { socket }) => self.members.stopping(socket.clone()),
+                Some(Message::Stopped { socket, departure }) => {
+                    self.members.stopped(socket, *departure, now)
+                }
+                _ => {}
             }
         }
         if let Ok(running) = running {
@@ -173,27 +265,37 @@ impl Memory {
     fn handle(&mut self, message: Message, now: Instant) {
         match message {
             Message::Started { socket, .. } if socket == self.name => {}
+            Message::Started { socket, .. } if !socket.starts_with(PREFIX) => {}
             Message::Started {
                 member,
+                program,
                 socket: sender,
             } => {
-                if let Own::Running { member, socket } = &*OWN.lock()
-                    && sender.starts_with(PREFIX)
-                {
-                    send(
-                        &Message::Running {
-                            member: member.clone(),
-                            socket: socket.clone(),
-                        },
-                        &sender,
-                    );
-                }
                 if let Some(member) = member {
-                    self.members.running(member, sender, now);
+                    let crashes = self.members.running(member, program, sender.clone(), now);
+                    if crashes.is_loop(SystemTime::now()) {
+                        send(&Message::CrashLoop(crashes), &sender);
+                    }
+                }
+                if let Own::Running { identity, socket } = &*OWN.lock() {
+                    let running = Message::Running {
+                        member: identity.member.clone(),
+                        program: Some(identity.program),
+                        socket: socket.clone(),
+                    };
+                    send(&running, &sender);
                 }
             }
-            Message::Running { member, socket } => self.members.running(member, socket, now),
-            Message::Stopped { socket } => self.members.stopped(&socket, now),
+            Message::Running {
+                member,
+                program,
+                socket,
+            } => {
+                self.members.running(member, program, socket, now);
+            }
+            Message::CrashLoop(earlier) => crashes::learn(earlier),
+            Message::Stopping { socket } => self.members.stopping(socket),
+            Message::Stopped { socket, departure } => self.members.stopped(&socket, departure, now),
             Message::FailedToStart { image, absence } => {
                 self.members.failed_to_start(image, absence, now)
             }
@@ -230,22 +332,63 @@ pub fn observe() -> io::Result<()> {
     Ok(())
 }
 
-/// Tells the neighbours that this process exits on purpose, unless [`exit_as_failed`] was called.
-pub fn exit_gracefully() {
+/// Declares this process a one-off command, which the pod neither misses nor takes for a member that has returned.
+pub fn run_as_command() {
     let mut own = OWN.lock();
-    if let Own::Running { socket, .. } = std::mem::replace(&mut *own, Own::Exiting) {
-        broadcast(&Message::Stopped { socket });
+    if matches!(*own, Own::Unknown) {
+        *own = Own::Command;
     }
 }
 
-/// Lets the neighbours show this process as failed after its exit, even if it shuts down gracefully.
-pub fn exit_as_failed() {
-    *OWN.lock() = Own::Exiting;
+/// Tells the neighbours of a stop signal, so that they count no crash if the engine kills this process at its timeout.
+pub fn report_stop_signal() {
+    if let Own::Running { socket, .. } = &*OWN.lock() {
+        broadcast(&Message::Stopping {
+            socket: socket.clone(),
+        });
+    }
 }
 
-/// Tells the neighbours that this process has failed before it could join them.
+/// Tells the neighbours that this process exits on purpose, unless [`report_program_exit`] has reported otherwise.
+pub fn exit_gracefully() {
+    leave(Departure::Shutdown);
+}
+
+fn leave(departure: Departure) {
+    let mut own = OWN.lock();
+    if let Own::Running { socket, .. } = std::mem::replace(&mut *own, Own::Exiting) {
+        broadcast(&Message::Stopped { socket, departure });
+    }
+}
+
+/// Reports that this process is about to exit because its program has exited.
+pub fn report_program_exit(exit: ProgramExit) {
+    match exit {
+        ProgramExit::Stopped | ProgramExit::Succeeded => crashes::forget(),
+        ProgramExit::Failed | ProgramExit::Killed => crashes::record(),
+    }
+
+    let role = match &*OWN.lock() {
+        Own::Running { identity, .. } => identity.role,
+        Own::Unknown | Own::Command | Own::Exiting => return,
+    };
+    match exit {
+        ProgramExit::Stopped if role == Role::Guest => leave(Departure::CommandEnded),
+        ProgramExit::Succeeded if role != Role::Service => leave(Departure::CommandEnded),
+        ProgramExit::Failed if role == Role::Guest => leave(Departure::CommandFailed),
+        // Without a message, the neighbours miss this process.
+        ProgramExit::Failed | ProgramExit::Killed => *OWN.lock() = Own::Exiting,
+        ProgramExit::Stopped | ProgramExit::Succeeded => {}
+    }
+}
+
+/// Tells the neighbours that this process has failed before it could join them, unless it is a one-off command.
 pub fn report_failed_start(image: &str, absence: Absence) {
-    if matches!(*OWN.lock(), Own::Unknown) {
+    if !matches!(*OWN.lock(), Own::Unknown) {
+        return;
+    }
+    let is_command = Launch::of_this_process() == Launch::Attached && has_sibling(image, None);
+    if !is_command {
         broadcast(&Message::FailedToStart {
             image: image.to_owned(),
             absence,

@@ -363,6 +363,13 @@ impl Observer for InterfaceObserver {
         );
     }
 
+    fn followed_program_exited(&self) {
+        // Kubernetes deploys by replacing the whole pod. Elsewhere, the exit may belong to a restart by the user.
+        if self.context.shared.kubernetes {
+            management::pod::crashes::record();
+        }
+    }
+
     fn explain_missing_program(&self, reason: &str) {
         self.context.handle.explain_not_ready(reason.to_owned());
     }

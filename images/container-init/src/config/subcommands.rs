@@ -55,4 +55,6 @@ pub(crate) struct CheckArgs {
 
 impl ImageArgs for Args {
     type Subcommand = OwnCommand;
+
+    const SERVICES: &[&str] = &["sidecar"];
 }

@@ -39,10 +39,15 @@ impl Exit {
     /// Whether the program had the chance to write its files completely.
     fn is_clean(self) -> bool {
         let signal = i32::from(self.exit_code) - 128;
-        let has_crashed = CRASH_SIGNALS.iter().any(|it| it.as_raw() == signal);
         // A shell dies of the stop signal at once, and its child is the one that writes the files.
         let has_killed_writer = self.has_killed_leftovers && signal > 0;
-        self.is_expected && !has_crashed && !has_killed_writer
+        self.is_expected && !self.has_crash_signal() && !has_killed_writer
+    }
+
+    fn has_crash_signal(self) -> bool {
+        CRASH_SIGNALS
+            .iter()
+            .any(|it| 128 + it.as_raw() == i32::from(self.exit_code))
     }
 }
 
@@ -50,6 +55,11 @@ impl Supervisor {
     /// Whether the program has exited with success or in a stop, and was not killed. `None` if it has never exited.
     pub(crate) fn has_exited_cleanly(&self) -> Option<bool> {
         self.last_exit.map(Exit::is_clean)
+    }
+
+    /// Whether a signal has terminated the program in the middle of its work.
+    pub(crate) fn was_program_killed(&self) -> bool {
+        self.last_exit.is_some_and(Exit::has_crash_signal)
     }
 
     /// Whether the processes that were left after the last exit have been killed.

@@ -61,6 +61,9 @@ impl Supervisor {
     pub(super) fn on_external_exit(&mut self) {
         self.report("the process exited");
         if self.follow.is_some() && self.stop.is_none() {
+            if let Some(observer) = &self.observer {
+                observer.followed_program_exited();
+            }
             self.detach();
         } else {
             self.phase = Phase::Finished(0);

@@ -20,6 +20,7 @@ mod offered;
 mod orphans;
 mod pause;
 mod pod;
+mod pod_crashes;
 mod pod_overview;
 mod readme;
 mod released;

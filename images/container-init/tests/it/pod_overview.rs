@@ -55,7 +55,7 @@ impl Pod {
     }
 }
 
-fn ctl_pod(flags: &[&str]) -> (i32, String) {
+pub(crate) fn ctl_pod(flags: &[&str]) -> (i32, String) {
     let output = child::command(BINARY, &["ctl", "pod"])
         .args(flags)
         .output()
@@ -66,7 +66,8 @@ fn ctl_pod(flags: &[&str]) -> (i32, String) {
     )
 }
 
-fn assert_levels(flags: &[&str], exit_code: i32, levels: &[&str]) {
+#[track_caller]
+pub(crate) fn assert_levels(flags: &[&str], exit_code: i32, levels: &[&str]) {
     let (code, text) = ctl_pod(&[&["--json"], flags].concat());
     let overview: Value = serde_json::from_str(&text).unwrap();
     let processes = overview["processes"].as_array().unwrap();

@@ -63,6 +63,32 @@ fn a_sidecar_waits_for_a_named_program_and_finds_it_again_after_a_restart() {
 }
 
 #[test]
+fn three_restarts_of_the_program_are_a_crash_loop_only_in_kubernetes() {
+    let dir = tempdir().unwrap();
+    let name = format!("restarted-{}", std::process::id());
+    let path = dir.path().join(&name);
+    std::os::unix::fs::symlink("/bin/sh", &path).unwrap();
+    let args = ["--pre-drain=0s", "sidecar", "--process", &name];
+    let elsewhere = Wrapped::start(dir.path(), &args);
+    let in_kubernetes = Wrapped::start_by(dir.path(), &args, |mut command| {
+        command.env("KUBERNETES_SERVICE_HOST", "127.0.0.1");
+        Some(Child::start(command))
+    })
+    .unwrap();
+
+    for restarts in 0..=3 {
+        for sidecar in [&elsewhere, &in_kubernetes] {
+            sidecar.until_failure("/readyz", "no other container runs a process called");
+        }
+        let _program = Child::start(child::command(&path, &["-c", "read line"]));
+        for (sidecar, is_loop) in [(&elsewhere, false), (&in_kubernetes, restarts == 3)] {
+            sidecar.until_status("/readyz", 200);
+            assert_eq!(sidecar.ctl("status").contains("keeps crashing"), is_loop);
+        }
+    }
+}
+
+#[test]
 fn a_program_that_is_not_found_blocks_the_pod_only_if_it_has_a_check() {
     for (flags, status) in [(&[][..], 200), (&["--ready=exec:true"], 503)] {
         let dir = tempdir().unwrap();

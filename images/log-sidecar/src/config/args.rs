@@ -268,4 +268,6 @@ fn without_flags_of_process(command: Command) -> Command {
 
 impl ImageArgs for Args {
     type Subcommand = OwnSubcommand;
+
+    const SERVICES: &[&str] = &["run"];
 }

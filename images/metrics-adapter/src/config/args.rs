@@ -411,6 +411,8 @@ fn octal(text: &str) -> anyhow::Result<u32> {
 
 impl ImageArgs for Args {
     type Subcommand = OwnSubcommand;
+
+    const SERVICES: &[&str] = &["statsd", "jmx"];
 }
 
 // === impl StatsdArgs ===

@@ -256,6 +256,7 @@ impl Session {
 
 /// Starts the management interface, with a quiet log and on any free ports.
 fn start_management(loaded: &Loaded<Args>) -> Result<Handle> {
+    management::pod::memory::run_as_command();
     let mut shared = loaded.shared.clone();
     if is_default(loaded, "log") {
         // Users want to see the output of their commands. A backlog is normal here, and failures are printed anyway.

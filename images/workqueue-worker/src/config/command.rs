@@ -111,6 +111,8 @@ pub(crate) struct ImportArgs {
 
 impl ImageArgs for Args {
     type Subcommand = OwnCommand;
+
+    const SERVICES: &[&str] = &["run", "serve", "work", "shim", "scale"];
 }
 
 impl OwnCommand {
