@@ -78,6 +78,10 @@ const FILES: [(&str, &str); 17] = [
         include_str!("new_image/template/kustomization.yaml.txt"),
     ),
 ];
+/// The rows of the image in the table of ports.
+const PORT_ROWS: &str = "| {name} | `[::]:{probe}` | Probe | None | No |\n\
+                         | {name} | `127.0.0.1:{admin}` | Admin | Token | No |";
+
 /// The end-to-end test that runs the `docker run` lines of the README.
 const END_TO_END: &str =
     "\n#[test]\nfn {module}() {\n    lines_of_the_readme(\"{name}\", {probe});\n}\n";
@@ -135,6 +139,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     add_after_images("README.md", "](images/", &fill(README_ROW, &values))?;
     let contents = fill(CONTENTS_LINES, &values);
     add_after_images("docs/README.md", "](../images/", &contents)?;
+    let ports = fill(PORT_ROWS, &values);
+    add_after_images("docs/operate/README.md", "| Admin |", &ports)?;
     docs::of_images(std::slice::from_ref(name))?;
     offered::add_to_lists(std::slice::from_ref(name))?;
     println!("\nNext: CONTRIBUTING.md, \"Adding an image\"; cargo xtask ci --image {name}");

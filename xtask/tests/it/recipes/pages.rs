@@ -81,3 +81,23 @@ fn logrotate_accepts_the_log_volume_with_the_configuration_of_the_page_on_compos
     let output = logrotate.current_dir(dir).output().expect("logrotate");
     assert!(volume.join("app.log.1").exists(), "{output:?}");
 }
+
+#[test]
+fn the_network_policy_admits_the_probe_ports_and_no_admin_port() {
+    let blocks = blocks("docs/kubernetes.md");
+    let policy = blocks.iter().find(|it| it.contains("kind: NetworkPolicy"));
+    let policy: serde_json::Value =
+        serde_saphyr::from_str(policy.expect("a policy")).expect("YAML");
+    let rules = policy["spec"]["ingress"].as_array().expect("rules");
+    let ports = rules
+        .iter()
+        .flat_map(|it| it["ports"].as_array().expect("ports"));
+
+    let table = read("docs/operate/README.md");
+    let mut probe_ports = 0;
+    for port in ports.map(|it| &it["port"]) {
+        assert!(!table.contains(&format!(":{port}` | Admin")), "{port}");
+        probe_ports += usize::from(table.contains(&format!(":{port}` | Probe")));
+    }
+    assert!(probe_ports >= 7, "{probe_ports}");
+}
