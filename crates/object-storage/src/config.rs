@@ -210,7 +210,9 @@ fn split(url: &str) -> Option<(&str, &str, &str)> {
         }
         _ => return None,
     };
-    (!place.is_empty()).then_some((scheme, place, prefix))
+    // A password would become part of the bucket's name, and so of the path in every request and error.
+    let has_password = scheme != "file" && place.contains(':') && place.contains('@');
+    (!place.is_empty() && !has_password).then_some((scheme, place, prefix))
 }
 
 fn endpoint(text: &str) -> Option<String> {

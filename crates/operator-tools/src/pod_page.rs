@@ -11,6 +11,7 @@ use axum::routing::{get, post};
 use http_server::token::Tokens;
 use http_server::{Access, ManagementPort, Problem, listener, login, security};
 use resource_limits::blocking;
+pub use telemetry::logging::LOGIN_LINK_EVENT;
 use tokio_util::task::TaskTracker;
 
 use crate::pod::{overview, view};

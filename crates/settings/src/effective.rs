@@ -154,7 +154,7 @@ impl Effective {
     }
 
     /// A [`ConfigReport`] in JSON. Secrets are redacted: values of the type `Secret`, values whose name suggests a secret,
-    /// and passwords in URLs.
+    /// and secrets in URLs.
     #[must_use]
     pub fn to_json(&self) -> Value {
         let entry = |(name, value): (&String, _)| (name.clone(), redacted_entry(name, value));

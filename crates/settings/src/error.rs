@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use clap::error::ContextKind;
 
-use crate::secret::{REDACTED, hide_in_refused, redact_one, secret_name};
+use crate::secret::{REDACTED, hide_in_refused, redact_one, redact_setting, secret_name};
 
 /// Where a value came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +67,8 @@ impl ConfigError {
         found: &str,
         expected: impl Into<String>,
     ) -> Self {
-        let whole = hide_in_refused(found);
+        let name = key.map_or_else(|| location.to_string(), str::to_owned);
+        let whole = hide_in_refused(&redact_setting(&name, found));
         // A long value would make the message hard to read.
         let mut shown: String = whole.chars().take(80).collect();
         if shown.len() < whole.len() {
@@ -205,14 +206,15 @@ fn redacted(error: &clap::Error) -> String {
         .get(ContextKind::InvalidArg)
         .map(ToString::to_string)
         .unwrap_or_default();
-    let secret = secret_name(flag.split([' ', '=']).next().unwrap_or_default());
+    let name = flag.split([' ', '=']).next().unwrap_or_default();
+    let secret = secret_name(name);
     let mut message = error.render().to_string();
     for (kind, value) in error.context() {
         let value = value.to_string();
         if kind == ContextKind::InvalidValue && secret && !value.is_empty() {
             message = message.replace(&value, REDACTED);
         } else if kind == ContextKind::InvalidValue {
-            message = message.replace(&value, &hide_in_refused(&value));
+            message = message.replace(&value, &hide_in_refused(&redact_setting(name, &value)));
         } else if value.contains("://") {
             message = message.replace(&value, &redact_one(&value));
         }

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 pub use self::deserializer::key_names;
 pub(crate) use self::deserializer::{DEFERRED, EXACT_TEXT, FILE_PATH};
-use crate::secret::{redact_one, secret_name};
+use crate::secret::{may_have_secret, secret_name};
 use crate::yaml::{Key, Node, Value};
 use crate::{ConfigError, Environment, Expected, Location, ProcessEnvironment, Secret};
 use crate::{known, look_alike, number, one_of, path};
@@ -132,7 +132,10 @@ impl<'a> Field<'a> {
             }
             _ => return self.invalid_value(expected),
         };
-        let text = redact_one(&text);
+        let is_free_form = self.key.contains(".env.") || self.key.contains(".headers.");
+        if is_free_form || may_have_secret(name) || may_have_secret(&text) {
+            return self.invalid_value(format!("{expected}; put quotes around the value"));
+        }
         self.unexpected(
             format!("`{text}` without quotes, which is a mapping"),
             format!("{expected}; write \"{text}\""),

@@ -1,7 +1,7 @@
 //! Keeps secrets out of logs, error messages and responses.
 //!
 //! The main protection is the type [`Secret`], which cannot be printed by accident. Values whose names suggest a
-//! secret, and passwords in URLs, are redacted too. That alone would not be enough, because a list of names always
+//! secret, and secrets in URLs, are redacted too. That alone would not be enough, because a list of names always
 //! misses one.
 
 use std::fmt;
@@ -15,12 +15,15 @@ use serde_json::Value;
 use subtle::ConstantTimeEq;
 
 use crate::read_text;
-pub(crate) use command_line::hide_in_refused;
 pub use command_line::{hide_in_line, hide_in_words};
+pub(crate) use command_line::{hide_in_refused, may_have_secret};
+pub(crate) use url::redact_setting;
+pub use url::{redact_one, redact_text};
 
 mod command_line;
 #[cfg(test)]
 mod tests;
+mod url;
 
 /// The text that is shown in place of a secret.
 pub const REDACTED: &str = "***";
@@ -140,57 +143,7 @@ pub fn secret_name(name: &str) -> bool {
     !path && (name.ends_with("auth") || marks.iter().any(|mark| name.contains(mark)))
 }
 
-/// Hides the user information of every URL in a text: `redis://u:p@h` gives `redis://***@h`.
-///
-/// A password may contain characters that normally end the host part or the URL, as in `u:pa/ss@h`. So if the URL
-/// begins like `user:password`, everything up to its last `@` is hidden. Hiding too much is better than showing a
-/// part of a password.
-#[must_use]
-pub fn redact_text(text: &str) -> String {
-    redact(text, &[' ', '\n', '"', '\'', '`'])
-}
-
-/// Like [`redact_text`], for a text that is a single value. Spaces and quotes do not end a URL there.
-#[must_use]
-pub fn redact_one(text: &str) -> String {
-    redact(text, &[])
-}
-
-/// Hides the user information of every URL in a text. Each of the characters in `ends` ends a URL.
-fn redact(text: &str, ends: &[char]) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(at) = rest.find("://") {
-        let (head, tail) = rest.split_at(at + 3);
-        out.push_str(head);
-        rest = tail;
-        if let Some(end) = user_information(tail, ends) {
-            out.push_str(REDACTED);
-            rest = &tail[end..];
-        }
-    }
-    out.push_str(rest);
-    out
-}
-
-/// Returns the position of the `@` that ends the user information. `tail` is the text after `://`.
-fn user_information(tail: &str, ends: &[char]) -> Option<usize> {
-    let until = |end: &dyn Fn(char) -> bool| &tail[..tail.find(end).unwrap_or(tail.len())];
-    let word = until(&|it| ends.contains(&it));
-    // A space may be part of a password.
-    let line = until(&|it| it != ' ' && ends.contains(&it));
-    let authority = word.split(['/', '?', '#']).next().unwrap_or_default();
-    let port = authority.rsplit_once(':').map(|(_, port)| port);
-    match word.rfind('@') {
-        Some(sign) if authority.contains('@') || port.is_some() => Some(sign),
-        None if port.is_some_and(|it| !it.bytes().all(|byte| byte.is_ascii_digit())) => {
-            line.rfind('@')
-        }
-        _ => None,
-    }
-}
-
-/// Redacts a JSON value at any depth: members whose names suggest a secret, and user information in URLs.
+/// Redacts a JSON value at any depth: members whose names suggest a secret, and secrets in URLs.
 #[must_use]
 pub fn redact_value(value: Value) -> Value {
     match value {

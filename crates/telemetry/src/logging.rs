@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use settings::LogFormat;
+use settings::secret::redact_text;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::Dispatch;
@@ -25,12 +26,16 @@ use output::Output;
 use ring::{Ring, RingSink};
 
 mod output;
+mod redact;
 pub mod ring;
 #[cfg(test)]
 mod tests;
 
 /// Log line of a failed attempt to open the log file again after a rotation.
 pub const REOPEN_FAILED: &str = "failed to reopen the log file; still writing to the old file";
+
+/// Name of an event whose URL is not redacted, because the user needs its token to log in.
+pub const LOGIN_LINK_EVENT: &str = "login link";
 
 /// The log levels, from the quietest to the most verbose.
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
@@ -312,8 +317,9 @@ pub fn log_fatal_error(image: &str, error: &anyhow::Error) {
             "exiting because of an error"
         );
     } else {
+        let line = redact_text(&format!("{image}: {error:#}\n"));
         // If standard error is closed, there is no other place to report the error.
-        let _ = io::stderr().write_all(format!("{image}: {error:#}\n").as_bytes());
+        let _ = io::stderr().write_all(line.as_bytes());
     }
 }
 

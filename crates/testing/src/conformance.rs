@@ -26,6 +26,7 @@ mod offered;
 mod page;
 mod pages;
 mod pause;
+mod ports;
 mod reload;
 mod replicate;
 mod rest;
@@ -34,6 +35,7 @@ mod sending;
 mod shutdown;
 mod signals;
 mod state;
+mod url_secrets;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -73,6 +75,7 @@ pub use pages::{
     invalid_log_filter, metrics_as_prometheus_wants_them, readme_is_fresh, version_names_the_commit,
 };
 pub use pause::{pause_that_ends_by_itself, preemption_shortens_the_grace};
+pub use ports::default_ports_are_in_the_manual;
 pub use reload::configuration_that_is_read_again;
 pub use replicate::{replicas_from_a_webhook, replicas_from_kubernetes};
 pub use rest::process_at_rest;
@@ -89,6 +92,7 @@ pub use signals::{
     signal_at_any_stage_of_the_start, signal_to_pid_1, signal_while_a_name_is_looked_up,
 };
 pub use state::{state_after_a_kill_and_after_damage, state_that_is_saved_and_restored};
+pub use url_secrets::{every_url_setting_is_listed, secrets_in_urls_are_not_shown};
 
 /// The secret that every configuration in these tests has. No output of an image may contain it.
 pub const CANARY: &str = "canary-7f3a/ in a mine";
@@ -222,7 +226,13 @@ macro_rules! conformance {
     };
     ($subject:expr) => {
         $crate::conformance! { @every_program $subject }
-        $crate::conformance! { $subject; interface_offered_by_released_versions version_names_the_commit }
+        $crate::conformance! { $subject;
+            default_ports_are_in_the_manual
+            every_url_setting_is_listed
+            interface_offered_by_released_versions
+            secrets_in_urls_are_not_shown
+            version_names_the_commit
+        }
     };
     ($subject:expr; $($case:ident)+) => {
         $(

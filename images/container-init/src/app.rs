@@ -102,7 +102,7 @@ fn run_idle(loaded: &Loaded<Args>) -> Result<u8> {
         let message = format!("open the pod's page at {link}");
         // The page is useless without the link, so no log level may hide it.
         if tracing::enabled!(tracing::Level::INFO) {
-            tracing::info!("{message}");
+            tracing::info!(name: pod_page::LOGIN_LINK_EVENT, "{message}");
         } else {
             crate::print_message(&message);
         }

@@ -230,7 +230,7 @@ async fn report_silence(counters: &Counters) -> Infallible {
     }
     print_note(&format!(
         "waiting for the store {}, which is not responding",
-        counters.address()
+        management::secret::redact_one(counters.address())
     ));
     std::future::pending().await
 }

@@ -340,6 +340,31 @@ fn errors_explain_mistakes_that_are_hard_to_see() {
 }
 
 #[test]
+fn hints_about_yaml_repeat_no_secret() {
+    for yaml in [
+        "redis_auth: @hush\n",
+        "redis_auth: *hush\n",
+        "password:\n  %hush\n",
+        "password:hush\nlog: info\n",
+        "password:hush\n",
+        "password = hush\nlog: info\n",
+        "password = hush\n",
+        "env:\n  A: b\n  DB: *hush\n",
+        "upstream:http://h/hush\nlog: info\n",
+        "peer: [redis-cli, -a, *hush]\n",
+        "peer: [curl, -H, Authorization: hush]\n",
+    ] {
+        let error = from(&["--config", "e.yml", "--upstream", "a"], &[], yaml)
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("e.yml:") && !error.contains("hush"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
 fn an_admin_address_beyond_loopback_needs_a_token() {
     let open = ("EXAMPLE_IMAGE_ADMIN_ADDR", "0.0.0.0:9602");
     refused(

@@ -39,7 +39,7 @@ pub fn hide_in_words<'w>(words: impl IntoIterator<Item = &'w str>) -> String {
 /// Hides the secrets in a value that was refused, which may be a URL or a command. All other text stays as it is, so
 /// that the user recognises the value.
 pub(crate) fn hide_in_refused(value: &str) -> String {
-    let value = redact_one(value);
+    let value = hide_in_mistyped_key(redact_one(value));
     let may_have_secrets = value.contains(char::is_whitespace) || value.contains("://");
     let hidden = hide_in_line(&value);
     let has_hidden_more = hidden != split(&value).join(" ");
@@ -48,6 +48,42 @@ pub(crate) fn hide_in_refused(value: &str) -> String {
     } else {
         value
     }
+}
+
+/// Hides the value in `password:x` or `password = x`, which YAML reads as one text.
+fn hide_in_mistyped_key(text: String) -> String {
+    const ENDINGS: [&str; 7] = [
+        "password",
+        "token",
+        "secret",
+        "_auth",
+        "authorization",
+        "-key",
+        "_key",
+    ];
+    let lower_case = text.to_ascii_lowercase();
+    let follows_secret_name = |at: &usize| {
+        ENDINGS
+            .iter()
+            .any(|it| lower_case[..*at].trim_end().ends_with(it))
+    };
+    let mut separators = text.match_indices([':', '=']).map(|(at, _)| at);
+    match separators.find(follows_secret_name) {
+        Some(at) => format!("{}{REDACTED}", &text[..=at]),
+        None => text,
+    }
+}
+
+/// Whether anything in a piece of a configuration file suggests a secret. A hint must not quote such a piece.
+pub(crate) fn may_have_secret(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    let mut words = text.split(|it: char| !it.is_alphanumeric() && it != '-');
+    let is_suspect = |word: &str| {
+        is_secret_name(word)
+            || BEFORE_SECRET.contains(&word)
+            || ["authorization", "env", "headers"].contains(&word)
+    };
+    text.contains("://") || text.contains('@') || words.any(is_suspect)
 }
 
 /// Whether a word is a secret because of the word before it.
@@ -65,7 +101,7 @@ fn is_secret_after(previous: &str, word: &str) -> bool {
 
 fn hide_in_word(word: &str) -> String {
     if let Some(end) = end_of_secret_name(word) {
-        return format!("{}{REDACTED}", redact_one(&word[..=end]));
+        return redact_one(&format!("{}{REDACTED}", &word[..=end]));
     }
     if word.starts_with("--user=") && word.contains(':') {
         return format!("--user={REDACTED}");
@@ -208,7 +244,7 @@ mod tests {
             ("Server=db;Pwd=hush", "Server=db;Pwd=***"),
             ("User Id=app; PWD =two words", "User Id=app; PWD =***"),
             ("host=db password=hush", "host=db password=***"),
-            ("https://h/b?sv=1&sig=hush", "https://h/b?sv=1&sig=***"),
+            ("https://h/b?sv=1&sig=hush", "https://h/b?sv=***&sig=***"),
         ] {
             assert_eq!(hide_in_words([word]), expected);
         }
@@ -269,7 +305,7 @@ mod tests {
             ("curl 'http://u:two words@h/'", "curl 'http://***@h/'"),
             (
                 "curl http://u:hush@h/?a=1&token=hush",
-                "curl http://***@h/?a=1&token=***",
+                "curl http://***@h/?a=***&token=***",
             ),
             (
                 "mysqladmin -u root -phush ping",

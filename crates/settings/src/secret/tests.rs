@@ -58,3 +58,26 @@ fn values_with_secret_names_and_passwords_in_urls_are_redacted() {
         "key": null});
     assert_eq!(redact_value(nested), expected);
 }
+
+#[test]
+fn query_values_and_paths_of_webhooks_are_redacted() {
+    for (text, shown) in [
+        ("http://u:p@h/a?b=c&d=e#f", "http://***@h/a?b=***&d=***"),
+        ("http://h?hush&aHVzaA==", "http://h?***&***"),
+        ("http://h:1/?mail=a@b&t=hush", "http://***"),
+        ("http://h/?m={a=\"b\"}&t=hush", "http://h/?m=***&t=***"),
+        (
+            "GET (http://h/?t=hush): why?",
+            "GET (http://h/?t=***): why?",
+        ),
+        ("webhook:https://h:1/a/hush?b", "webhook:https://h:1/***"),
+        ("is http://h/a up? a=b", "is http://h/a up? a=b"),
+    ] {
+        assert_eq!(redact_text(text), shown);
+        assert_eq!(redact_one(text), shown);
+        assert_eq!(redact_text(shown), shown);
+    }
+    assert_eq!(redact_one("http://h?q=a b&t=c"), "http://h?q=***&t=***");
+    assert_eq!(redact_setting("A_ON_LOST", "htp://h/a"), "htp://h/***");
+    assert_eq!(redact_setting("--replicate-api", "htp://h/a"), "htp://h/a");
+}

@@ -1,6 +1,7 @@
 //! Explains why a text is not valid YAML, with hints about common mistakes in typed or pasted text.
 
 use crate::look_alike;
+use crate::secret::may_have_secret;
 
 /// YAML does not read a value as text if it begins with one of these: they mark a directive or an alias, or are
 /// reserved.
@@ -30,17 +31,32 @@ pub(super) fn explain(text: &str, line: usize, parser_message: &str) -> String {
             return format!("line {number}, column {column} has {character}");
         }
     }
+
+    // Invalid YAML does not show to which key a value belongs, so any earlier line can make the value a secret.
+    let is_secret = text.lines().take(line).any(may_have_secret);
     // A correct line may also have such a word, so only the line of the error is searched.
     let line = lines.last().copied().unwrap_or_default();
-    if let Some(word) = word_without_quotes(line) {
+    if let Some((column, word)) = word_without_quotes(line) {
+        if is_secret {
+            return format!("the value at column {column} needs quotes");
+        }
         return format!("{word} needs quotes: \"{word}\"");
     }
-    if let Some(assignment) = lines.iter().find_map(|line| assignment(line)) {
-        return assignment;
+    for (number, line) in (first..).zip(&lines) {
+        if let Some(hint) = assignment(line) {
+            if is_secret {
+                return format!("line {number} needs `: ` instead of `=`");
+            }
+            return hint;
+        }
     }
     for (number, line) in (first..).zip(&lines) {
         if let Some((name, value)) = setting_without_space(line) {
-            return format!("line {number} needs a space after the colon: write `{name}: {value}`");
+            let hint = format!("line {number} needs a space after the colon");
+            if is_secret {
+                return hint;
+            }
+            return format!("{hint}: write `{name}: {value}`");
         }
     }
     parser_message.to_owned()
@@ -57,8 +73,8 @@ pub(super) fn other_format(text: &str) -> Option<&'static str> {
     is_page.then_some("a web page (HTML)")
 }
 
-/// The first value without quotes that YAML does not read as text, such as `{out.}.jpg` or `*.png`.
-fn word_without_quotes(line: &str) -> Option<&str> {
+/// The first value without quotes that YAML does not read as text, such as `{out.}.jpg` or `*.png`, with its column.
+fn word_without_quotes(line: &str) -> Option<(usize, &str)> {
     let mut quote = None;
     let mut may_begin = true;
     for (index, character) in line.char_indices() {
@@ -76,7 +92,7 @@ fn word_without_quotes(line: &str) -> Option<&str> {
             let end = rest.find(|c: char| c.is_whitespace() || c == ',' || c == ']');
             let word = &rest[..end.unwrap_or(rest.len())];
             if needs_quotes(word) {
-                return Some(word);
+                return Some((line[..index].chars().count() + 1, word));
             }
         }
         may_begin = match character {

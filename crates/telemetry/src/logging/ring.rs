@@ -14,6 +14,8 @@ use tracing::{Level, Metadata};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::MakeWriter;
 
+use super::LOGIN_LINK_EVENT;
+use super::redact::redact_line;
 use crate::NamedMutex;
 
 /// Bytes that are counted for each line in addition to its text.
@@ -203,6 +205,7 @@ pub(crate) struct RingWriter<'a> {
     ring: &'a Ring,
     level: Level,
     target: Box<str>,
+    is_login_link: bool,
 }
 
 // === impl RingWriter ===
@@ -210,7 +213,13 @@ pub(crate) struct RingWriter<'a> {
 impl Write for RingWriter<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let target = std::mem::take(&mut self.target);
-        self.ring.push(self.level, target, line);
+        let text = String::from_utf8_lossy(line);
+        let shown = if self.is_login_link {
+            text
+        } else {
+            redact_line(&text)
+        };
+        self.ring.push(self.level, target, shown.as_bytes());
         Ok(line.len())
     }
 
@@ -232,6 +241,7 @@ impl<'a> MakeWriter<'a> for RingSink {
             ring: &self.0,
             level: Level::INFO,
             target: Box::default(),
+            is_login_link: false,
         }
     }
 
@@ -240,6 +250,7 @@ impl<'a> MakeWriter<'a> for RingSink {
             ring: &self.0,
             level: *meta.level(),
             target: meta.target().into(),
+            is_login_link: meta.name() == LOGIN_LINK_EVENT,
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
+use settings::secret::redact_one;
 
 use super::tcp::{self, TcpReport};
 use super::{Traffic, TrafficSource};
@@ -64,7 +65,7 @@ pub fn report(source: Option<&dyn TrafficSource>, other_processes: &[u32]) -> Ne
     });
     let groups = groups.unwrap_or_default();
 
-    let with_tcp = |traffic: Traffic| {
+    let with_tcp = |mut traffic: Traffic| {
         let address = resolved
             .get(&traffic.address)
             .copied()
@@ -76,6 +77,7 @@ pub fn report(source: Option<&dyn TrafficSource>, other_processes: &[u32]) -> Ne
                 .find(|group| group.kind == traffic.kind.as_str() && group.address == address)
         });
         let tcp = group.cloned();
+        traffic.address = redact_one(&traffic.address);
         TrafficReport { traffic, tcp }
     };
     NetworkReport {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use management::Unhealthy;
+use management::secret::redact_one;
 use tokio::net::TcpStream;
 
 /// A check that takes longer has failed.
@@ -50,6 +51,7 @@ impl Probe {
                     .send()
                     .await
                     .map_err(http_client::Error::from);
+                let url = redact_one(url);
                 match response.map(|response| response.status()) {
                     Ok(status) if status.is_success() => Ok(()),
                     Ok(status) => Err(Unhealthy::new(format!(

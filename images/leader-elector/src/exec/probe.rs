@@ -8,6 +8,7 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use management::secret::redact_text;
 use management::settings::ProcessEnvironment;
 use management::{blocking, duration};
 
@@ -24,7 +25,7 @@ pub(crate) fn main(args: &ProbeArgs) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // A fatal error would also become the termination message of the program's container.
-            let _ = writeln!(std::io::stderr(), "{error:#}");
+            let _ = writeln!(std::io::stderr(), "{}", redact_text(&format!("{error:#}")));
             ExitCode::FAILURE
         }
     }

@@ -138,7 +138,7 @@ pub(crate) fn check(config: &Config) -> ExitCode {
     }
 
     let store = &config.store;
-    let url = store.url();
+    let url = management::secret::redact_one(&store.url());
     let mut report = String::new();
     // A log that the journal knows is completed, however old it is.
     let journal = read_journal(config, &[]).unwrap_or_default();

@@ -184,6 +184,10 @@ fn checked_url(at: &Field<'_>, text: &str) -> Result<String, ConfigError> {
 
 fn headers(at: &Field<'_>) -> Result<Vec<(String, String)>, ConfigError> {
     let header = |(name, value): (&Key, Field<'_>)| {
+        // Without the space, YAML makes the value a part of the name, which the error below would show.
+        if name.text.contains([':', '=']) {
+            return Err(at.error("invalid HTTP header: write `NAME: VALUE`, with a space"));
+        }
         let text = value.written().filter(|_| !value.node().is_null());
         let good = axum::http::HeaderName::try_from(&name.text).is_ok()
             && text.is_some_and(|text| axum::http::HeaderValue::try_from(text).is_ok());

@@ -22,6 +22,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, on, put};
 use axum::{Json, Router};
 use futures_util::{TryStreamExt, stream};
+use management::secret::redact_text;
 use management::{Problem, Slot, refuse_browsers};
 use queue::{
     CauseList, Changed, Checked, Collected, Content, Leftovers, Reply, Request, RunList,
@@ -403,7 +404,7 @@ fn failed(error: &impl ToString) -> Problem {
 /// The response when the blob store has an error. Workers repeat a request only after status 503, so other errors,
 /// such as missing permissions, must have another status.
 fn blob_problem(error: &anyhow::Error) -> Problem {
-    let detail = format!("{error:#}");
+    let detail = redact_text(&format!("{error:#}"));
     if error.is::<Unavailable>() {
         return Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail);
     }
