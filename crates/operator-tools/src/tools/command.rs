@@ -55,7 +55,7 @@ impl ToolCommand {
             Self::Drain => lifecycle::run_change(ctl, "drain").await,
             Self::Undrain => lifecycle::run_change(ctl, "undrain").await,
             Self::Pause(args) => lifecycle::run_pause(ctl, args).await,
-            Self::Resume => lifecycle::run_change(ctl, "resume").await,
+            Self::Resume => lifecycle::run_resume(ctl).await,
             Self::Shutdown => lifecycle::run_change(ctl, "shutdown").await,
             Self::Reload(args) => reload::run_reload(ctl, args).await,
             Self::Preempt(args) => lifecycle::run_preempt(ctl, args).await,

@@ -170,3 +170,16 @@ fn a_shutdown_during_a_pause_serves_the_held_requests() {
     drop(client);
     assert_eq!(setting.proxy.child.end().code(), Some(0));
 }
+
+#[test]
+fn resume_says_when_the_pause_had_expired() {
+    let setting = Setting::start(3000);
+    setting.pause();
+    assert_eq!(setting.proxy.ctl("resume").stderr, "");
+
+    setting.end_pause_in("100ms");
+    wait_until("the pause expires", || setting.proxy.ready_status() == 200);
+    let late = setting.proxy.ctl("resume");
+    assert_eq!(late.stdout, "running\n");
+    assert!(late.stderr.contains("had expired"), "{}", late.stderr);
+}

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use clap::Args;
 use lifecycle::LifecycleReport;
+use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use settings::duration;
 
 use super::{Pause, Preempt};
+use crate::client::http::REQUEST_TIMEOUT;
 use crate::client::text::or_dash;
 use crate::client::{Ctl, Failure, note};
 
@@ -25,6 +27,23 @@ pub(in crate::tools) async fn run_pause(ctl: &Ctl<'_>, args: PauseArgs) -> Resul
         time: Some(duration::format(time)),
     };
     change(ctl, "pause", json!(body)).await
+}
+
+/// Ends a pause. If none is in effect, a note says so, because the operator may have relied on it.
+pub(in crate::tools) async fn run_resume(ctl: &Ctl<'_>) -> Result<(), Failure> {
+    let request = ctl.client.request(Method::POST, "lifecycle/resume");
+    let request = request.timeout(REQUEST_TIMEOUT).json(&json!({}));
+    let response = ctl.client.send(request).await?;
+    let was_paused = response.status() == StatusCode::ACCEPTED;
+    let report = ctl.client.read_json(response).await?;
+
+    if !was_paused && !ctl.json {
+        let since = or_dash(report["since"].as_str().unwrap_or_default());
+        note(&format!(
+            "no pause was in effect: any earlier pause had expired or was ended, and the process has been working since {since}"
+        ));
+    }
+    ctl.print(report, lifecycle_text)
 }
 
 /// Save state, finish in-flight work and exit before a deadline
