@@ -268,7 +268,9 @@ fn check_servers(workers: &Workers) -> Result<(), Unhealthy> {
                 "all servers of pool {name} are ejected after failures, so its requests fail"
             )));
         }
-        if let Some(server) = pool.primaries().iter().find(|it| it.refuses_login()) {
+        if let Some((server, _)) = pool.servers().find(|(server, link)| {
+            server.refuses_login() && !link.is_replica && !link.is_unreachable()
+        }) {
             return Err(Unhealthy::new(format!(
                 "server {} refuses the password, user or database of pool {name}, so requests to it fail",
                 server.label

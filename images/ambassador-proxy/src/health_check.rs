@@ -4,6 +4,7 @@
 //! version of Redis servers for its replies to `HELLO` and `INFO`. The version of memcached decides which commands a
 //! server gets.
 
+mod logins;
 mod replica;
 mod silence;
 
@@ -61,6 +62,7 @@ pub(crate) async fn run(workers: Arc<Workers>, timer_origin: Instant) {
         // The tasks are cancelled when `tasks` is dropped, which happens after each reload.
         let mut tasks = tokio::task::JoinSet::new();
         for pool in workers.pools() {
+            tasks.spawn(logins::watch(pool.clone()));
             for (index, server) in pool.health.servers.iter_enumerated() {
                 if pool.conf.is_replica(index) {
                     tasks.spawn(replica::watch(Arc::clone(&workers), pool.clone(), index));

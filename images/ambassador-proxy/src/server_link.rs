@@ -56,7 +56,7 @@ pub(crate) struct ServerLink {
 
 #[derive(Debug)]
 struct Failing {
-    /// The error that was logged last.
+    /// The error of the last health check or new connection, or else of the first failed request.
     error: ServerError,
     /// The failures of TLS that were logged.
     tls_failures: Vec<Failure>,
@@ -162,6 +162,16 @@ impl ServerLink {
             .is_some_and(|it| it.is_confirmed)
     }
 
+    /// Whether the last attempt has ended before the server could accept or refuse a login.
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.failing.lock().as_ref().is_some_and(|it| {
+            matches!(
+                it.error.failure,
+                Failure::Refused | Failure::HostDown | Failure::Unreachable | Failure::TimedOut
+            )
+        })
+    }
+
     pub(crate) fn is_failing(&self) -> bool {
         self.failing.lock().is_some()
     }
@@ -175,12 +185,16 @@ impl ServerLink {
     }
 
     /// Notes why the server fails. The first reason is logged, and each reason that is about TLS, which is more
-    /// informative than a closed connection.
+    /// informative than a closed connection. The status shows the latest reason.
     pub(crate) fn note_error(&self, error: &ServerError) {
         let is_tls = is_about_tls(error.failure);
         self.note_failure(error, is_tls.then_some(error.failure));
         if let Some(failing) = &mut *self.failing.lock() {
             failing.is_confirmed = true;
+            let is_explained = error.is_closed_connection() && is_about_tls(failing.error.failure);
+            if !is_explained {
+                failing.error = error.clone();
+            }
         }
     }
 

@@ -174,7 +174,7 @@ impl Session {
         while let Some(command) = login.next_command(&mut attempt) {
             self.send(&command).await?;
             let Reply::Error(reply) = self.reply().await? else {
-                login.accepted(&attempt);
+                login.accepted(&self.address, &attempt);
                 return Ok(());
             };
             if Failure::of_handshake(reply.as_bytes()) == Failure::Rejected {

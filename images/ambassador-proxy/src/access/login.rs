@@ -3,13 +3,15 @@
 //! The password file and the servers cannot change at the same moment. If the file is first, the proxy falls back on
 //! the passwords that the file had before. If a server is first, new connections wait a little for the file.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use cache_protocol::resp::push_request;
 use management::Secret;
+use management::facts::event_lifetime;
 use parking_lot::Mutex;
-use routing::config::Password;
+use routing::config::{Address, Password};
 use tracing::warn;
 
 /// How many passwords of the file are remembered, with the present one.
@@ -36,6 +38,8 @@ struct Passwords {
     refused_since: Option<Instant>,
     /// Whether the fallback to an earlier password has been logged.
     has_logged_fallback: bool,
+    /// The addresses at which the last login needed an earlier password, with the time of that login.
+    fallbacks: BTreeMap<String, Instant>,
 }
 
 /// The passwords that one connection has tried.
@@ -105,20 +109,34 @@ impl Login {
     }
 
     /// Notes that a server has accepted the last password of `attempt`.
-    pub(crate) fn accepted(&self, attempt: &LoginAttempt) {
+    pub(crate) fn accepted(&self, address: &Address, attempt: &LoginAttempt) {
         let mut passwords = self.passwords.lock();
         passwords.accepted = attempt.tried.last().cloned();
         passwords.refused_since = None;
 
         let newest = passwords.recent.first();
         let refused = &attempt.tried[..attempt.tried.len().saturating_sub(1)];
-        if newest.is_some_and(|newest| refused.contains(newest))
-            && !passwords.has_logged_fallback
+        if !newest.is_some_and(|newest| refused.contains(newest)) {
+            passwords.fallbacks.remove(&address.to_string());
+            return;
+        }
+
+        passwords
+            .fallbacks
+            .insert(address.to_string(), Instant::now());
+        if !passwords.has_logged_fallback
             && let Some(file) = &self.file
         {
             passwords.has_logged_fallback = true;
             warn!(file = %file.display(), "a server rejected the password in the file; falling back to an earlier one, which is lost on restart");
         }
+    }
+
+    /// The addresses of the servers that have recently rejected the password in the file, and accepted an earlier one.
+    pub(crate) fn fallbacks(&self) -> Vec<String> {
+        let fallbacks = &mut self.passwords.lock().fallbacks;
+        fallbacks.retain(|_, at| at.elapsed() < event_lifetime());
+        fallbacks.keys().cloned().collect()
     }
 
     /// Notes that a server refuses all passwords. Returns whether the file may be about to get the right one.

@@ -7,6 +7,7 @@ use routing::ejection::Server;
 use routing::rejections::Remedy;
 use timestamps::MonotonicUs;
 
+use crate::access::Login;
 use crate::server_link::ServerLink;
 use crate::workers::ServedPool;
 
@@ -59,6 +60,7 @@ pub(super) fn describe(pools: &[ServedPool], now: MonotonicUs, facts: &mut Facts
             facts.report(Level::Trouble, "discovery", &text, remedy);
         }
         add_contenders(pool, facts);
+        add_password_fallbacks(pool, facts);
         for refusal in pool.source.access.refusals.describe() {
             let remedy = "allow this command and its channels in the ACL of the pool's user";
             facts.report(
@@ -105,6 +107,28 @@ pub(super) fn describe(pools: &[ServedPool], now: MonotonicUs, facts: &mut Facts
     facts.add_table(servers);
 }
 
+/// Reports the servers that the proxy could not use after a restart, which forgets the earlier passwords.
+fn add_password_fallbacks(pool: &ServedPool, facts: &mut Facts) {
+    let access = &pool.source.access;
+    for (key, login) in [
+        ("server_password_file", &access.login),
+        ("sentinel_password_file", &access.sentinel_login),
+    ] {
+        let addresses = login.as_ref().map(Login::fallbacks).unwrap_or_default();
+        if addresses.is_empty() {
+            continue;
+        }
+        let text = format!(
+            "pool {} uses an earlier password, because the one in {key} is rejected by {}",
+            pool.conf.name,
+            addresses.join(", ")
+        );
+        let remedy =
+            "set the new password on the servers, or correct the file, before the proxy restarts";
+        facts.report(Level::Warning, "password", &text, remedy);
+    }
+}
+
 /// Reports each primary that no reachable Sentinel names.
 fn add_contenders(pool: &ServedPool, facts: &mut Facts) {
     for topology in pool
@@ -146,7 +170,13 @@ fn remedy_for_first(servers: &Table, level: Level) -> String {
     let row = servers.rows.iter().find(|row| row.level == level);
     match row.map(|row| row.cells.as_slice()) {
         Some([server, state, pool, address, ..]) => {
-            format!("check server {server} at {address} and the settings of pool {pool} ({state})")
+            // A server without a name is labelled with its address.
+            let server = if server == address {
+                server.clone()
+            } else {
+                format!("{server} at {address}")
+            };
+            format!("check server {server} and the settings of pool {pool}. Server state: {state}")
         }
         _ => String::new(),
     }
@@ -201,7 +231,7 @@ fn health(server: &Server, link: &ServerLink, replies: u64) -> (Level, String) {
         };
         return (Level::Ok, state.to_owned());
     }
-    if server.refuses_login() {
+    if server.refuses_login() && !link.is_unreachable() {
         return (Level::Trouble, "authentication failed".to_owned());
     }
     if !server.is_live() {

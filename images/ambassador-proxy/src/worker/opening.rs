@@ -92,7 +92,7 @@ impl Opening {
             self.awaits_reply = false;
             match self.reply.first() {
                 Some(b'+') => {
-                    login.accepted(&self.attempt);
+                    login.accepted(&server.address, &self.attempt);
                     server.login_accepted();
                     return Ok(Progress::Ready);
                 }

@@ -98,6 +98,48 @@ fn no_request_fails_whether_the_file_or_the_server_changes_first() {
 }
 
 #[test]
+fn the_status_warns_until_the_server_has_the_password_of_the_file() {
+    let setup = Setup::start("one", "");
+    setup.write_file("two");
+    assert_eq!(Client::query_once(setup.port, &["SET", "key", "1"]), OK);
+    let address = format!("rejected by 127.0.0.1:{}", setup.redis.port);
+    setup
+        .proxy
+        .wait_for_status(&["WARNING", "earlier password", &address]);
+
+    setup.change_server("two");
+    wait_until("the warning ends without a request", || {
+        !setup
+            .proxy
+            .ctl("status")
+            .stdout
+            .contains("earlier password")
+    });
+}
+
+#[test]
+fn the_status_has_the_latest_cause_of_a_failure() {
+    let mut setup = Setup::start("wrong", "");
+    assert!(Client::query_once(setup.port, &["GET", "key"]).starts_with('-'));
+    setup.proxy.wait_for_status(&["authentication failed"]);
+
+    setup.redis.kill();
+    setup
+        .proxy
+        .wait_for_status(&["keeps failing: Connection refused"]);
+}
+
+#[test]
+fn a_refused_login_leaves_the_status_without_a_request() {
+    let setup = Setup::start("two", "");
+    assert!(Client::query_once(setup.port, &["GET", "key"]).starts_with('-'));
+    setup.proxy.wait_for_status(&["authentication failed"]);
+
+    setup.change_server("two");
+    setup.proxy.wait_for_status(&["not used yet"]);
+}
+
+#[test]
 fn clients_and_servers_have_different_passwords() {
     let setup = Setup::start("wrong", "  redis_auth: front\n");
     let mut client = Client::connect(setup.port);
