@@ -45,9 +45,15 @@ fn new_address(server: &ServerConfig, old: &PoolConfig, new: &PoolConfig) -> Opt
         .servers
         .iter()
         .find(|it| it.label == server.label && it.weight == server.weight)?;
-    let others = new.servers.iter().filter(|it| it.label != server.label);
-    let is_taken = others
+    if successor.address == server.address {
+        return None;
+    }
+    // The server's own last IP address does not count, because Docker gives it to the next container.
+    let is_taken = new
+        .servers
+        .iter()
         .chain(&old.servers)
+        .filter(|it| it.label != server.label)
         .any(|it| is_same_server(&it.address, &successor.address));
     (!is_taken).then(|| successor.address.clone())
 }
