@@ -98,6 +98,8 @@ pub struct Config {
     pub web: WebConfig,
     /// Sockets of pushed inputs, if there are any.
     pub ingest: Option<IngestConfig>,
+    /// Whether the file lists a pushed input. The default statsd ports may be unused on purpose.
+    pub expects_pushes: bool,
     /// Pulled inputs in their order; names differ.
     pub pulled: Vec<PulledConfig>,
     /// Whether our processes in the pod are inputs.
@@ -186,6 +188,7 @@ impl Config {
             mode,
             web,
             ingest: None,
+            expects_pushes: false,
             pulled: Vec::new(),
             pod_metrics: args.pod_metrics,
             pod_expect: args.pod_expect.clone(),

@@ -54,6 +54,8 @@ pub(crate) struct Live {
     pub probes: Arc<Probes>,
     /// `None` without `--pod-metrics`.
     pub sidecars: Option<Arc<Sidecars>>,
+    /// See [`Config::expects_pushes`].
+    pub expects_pushes: bool,
     pub auth: Auth,
     pub web: WebConfig,
 }
@@ -170,6 +172,7 @@ impl Live {
             pulled,
             probes,
             sidecars,
+            expects_pushes: config.expects_pushes,
             auth: Auth::new(config.web.users.clone()),
             web: config.web,
         };

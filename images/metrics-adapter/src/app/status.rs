@@ -52,6 +52,15 @@ pub(super) fn describe(app: &AppState, facts: &mut Facts) {
             .iter()
             .chain(&registry.series)
             .any(|count| *count > 0);
+        if has_data && live.expects_pushes && listeners.iter().all(|it| it.bytes.get() == 0) {
+            let remedy = "check the address in the application, and restart it if the adapter's address has changed; or remove the input";
+            facts.report(
+                Level::Warning,
+                "data",
+                "no statsd or Graphite line has arrived",
+                remedy,
+            );
+        }
         losses::count_pushed(&listeners, &registry, facts);
         add_listeners(&listeners, facts);
         if listeners

@@ -143,6 +143,7 @@ fn inputs(
         }
         pushes = true;
     }
+    config.expects_pushes = pushes;
     if items.is_empty() && keys.modules.is_none() {
         // Default inputs of a sidecar without a configuration.
         plan.udp.clone_from(&args.statsd_listen);

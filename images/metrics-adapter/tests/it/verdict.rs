@@ -161,6 +161,17 @@ fn the_status_is_not_ok_without_data() {
 }
 
 #[test]
+fn a_pulled_input_does_not_hide_that_statsd_is_silent() {
+    let pod = Pod::start();
+    let findings = || service(&pod.adapter)["findings"].to_string();
+    assert!(pod.adapter.metrics().contains("backlog"));
+    assert!(findings().contains("no statsd or Graphite line"));
+
+    pod.adapter.send("orders:1|c");
+    assert_eq!(findings(), "[]");
+}
+
+#[test]
 fn a_relay_is_ok_again_after_an_outage() {
     let target = free_address();
     let (adapter, _dir) = start(&format!("{{{STATSD}, relay: 'tcp://{target}'}}"));
