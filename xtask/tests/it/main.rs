@@ -5,6 +5,7 @@ mod cycles;
 mod features;
 mod layers;
 mod names;
+mod platforms;
 mod recipes;
 mod schemas;
 mod text;
