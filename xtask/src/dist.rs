@@ -5,6 +5,7 @@
 //! `contents` lays out the files of an image.
 
 mod auditable;
+mod authorities;
 pub(crate) mod contents;
 mod crates;
 mod libraries;
@@ -81,6 +82,9 @@ pub(crate) fn build_for(
     profile: &str,
     target: &Target,
 ) -> Result<BTreeSet<String>> {
+    for image in images {
+        Contents::of(image, target).check_sources()?;
+    }
     compile(images, profile, target)?;
 
     let build = Build::of(&packages(images, profile)?, target)?;

@@ -15,14 +15,13 @@ use anyhow::{Context, Result};
 use super::crates::Crate;
 use super::libraries::Libraries;
 use super::licences::Licences;
-use super::materials;
+use super::{authorities, materials};
 use crate::release::target::Target;
 
 /// Name of the file with the licences of the libraries in a binary.
 pub(crate) const LICENCES: &str = "THIRD-PARTY-LICENSES.txt";
 /// Name of the CycloneDX file. Scanners find it by its suffix.
 pub(crate) const MATERIALS: &str = "libraries.cdx.json";
-const AUTHORITIES: &str = "etc/ssl/certs/ca-certificates.crt";
 
 /// The files of one image for one architecture.
 pub(crate) struct Contents {
@@ -53,6 +52,20 @@ impl Contents {
         documents.join(&self.image).join(name)
     }
 
+    /// Fails if this machine lacks a file that the image needs, so that a build can stop before it compiles.
+    pub(super) fn check_sources(&self) -> Result<()> {
+        if self.has_part("authorities")? {
+            authorities::read(Path::new("/"))?;
+        }
+        Ok(())
+    }
+
+    /// Whether the image's Dockerfile copies this part.
+    fn has_part(&self, part: &str) -> Result<bool> {
+        let dockerfile = e2e::root().join(format!("Dockerfile.{}", self.image));
+        Ok(fs::read_to_string(dockerfile)?.contains(&format!("/image/{part}")))
+    }
+
     /// Replaces all files. Returns the works whose licence texts were not found.
     pub(super) fn write(
         &self,
@@ -80,11 +93,10 @@ impl Contents {
         set_mode(&self.binary(), 0o755)?;
 
         let mut missing = licences.missing;
-        let dockerfile = fs::read_to_string(root.join(format!("Dockerfile.{}", self.image)))?;
-        if dockerfile.contains("/image/authorities") {
+        if self.has_part("authorities")? {
             missing.extend(self.write_authorities()?);
         }
-        if dockerfile.contains("/image/shared-logs") {
+        if self.has_part("shared-logs")? {
             for path in ["shared-logs/logs", "shared-logs/var/lib/log-sidecar"] {
                 let dir = self.dir.join(path);
                 self.create_dir(&dir)?;
@@ -116,10 +128,11 @@ impl Contents {
     }
 
     fn write_authorities(&self) -> Result<Vec<String>> {
-        let certificates = fs::read(Path::new("/").join(AUTHORITIES)).with_context(|| {
-            format!("cannot read /{AUTHORITIES}; install the package ca-certificates")
-        })?;
-        self.write_file(Path::new("authorities").join(AUTHORITIES), certificates)?;
+        let certificates = authorities::read(Path::new("/"))?;
+        self.write_file(
+            Path::new("authorities").join(authorities::IN_IMAGE),
+            certificates,
+        )?;
 
         let licences = Licences::of_authorities();
         let path = "authorities/usr/share/doc/ca-certificates/copyright";
