@@ -64,6 +64,9 @@ pub(super) fn reproducible(
     config["rootfs"]["diff_ids"] = json!(digests);
     config["architecture"] = json!(target.docker_arch);
     config["created"] = json!(time(created));
+    // Registries such as Quay reject an image without a history entry for each layer.
+    let step = json!({"created": time(created), "created_by": "cargo xtask release"});
+    config["history"] = json!(vec![step; layers.len()]);
     let config = serde_json::to_vec(&config)?;
     let path_of_config = format!("{}.json", sha256(&config));
     append(&mut archive, &path_of_config, &config, 0o644, created)?;
@@ -178,6 +181,10 @@ mod tests {
         let config = &files[manifest[0]["Config"].as_str().unwrap()];
         let config: Value = serde_json::from_slice(config).unwrap();
         assert_eq!(config["architecture"], "arm64");
+        assert_eq!(
+            config["history"],
+            json!([{"created": "1970-01-01T00:08:20Z", "created_by": "cargo xtask release"}])
+        );
         assert_eq!(config["config"]["Entrypoint"], json!(["/program"]));
         let layer = &files[manifest[0]["Layers"][0].as_str().unwrap()];
         assert_eq!(
