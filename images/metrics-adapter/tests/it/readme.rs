@@ -26,7 +26,7 @@ fn commands_of_the_manual_print_what_it_shows() {
         }
         example.replace(&[
             ("localhost:9102", adapter.page.to_string()),
-            ("127.0.0.1/9125", format!("127.0.0.1/{statsd_port}")),
+            ("127.0.0.1/8125", format!("127.0.0.1/{statsd_port}")),
             ("127.0.0.1:9632", adapter.admin.to_string()),
         ]);
 
