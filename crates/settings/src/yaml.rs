@@ -9,7 +9,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
-use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, Tag};
+use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Span, Tag};
 
 use crate::files::decode;
 use crate::{ConfigError, Location, look_alike};
@@ -258,6 +258,14 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
                     }
                 }
                 return Ok((event, place));
+            }
+            Some(Err(error)) if matches!(error.kind(), ErrorKind::TabInPlainScalar) => {
+                // The parser marks the start of the value before the tab.
+                let line = explain::next_line_with_tab(self.text, error.marker().line());
+                (
+                    line,
+                    "the line is indented with a tab; use spaces".to_owned(),
+                )
             }
             Some(Err(error)) => {
                 let line = error.marker().line().max(1);

@@ -517,6 +517,24 @@ fn yaml_settings_path(path: &Path) -> Result<FileSettings, ConfigError> {
 }
 
 #[test]
+fn a_tab_in_the_indentation_is_reported_in_its_own_line() {
+    for (text, line) in [
+        ("a:\n\tb: c\n", 2),
+        ("a: b\n\tc: d\n", 2),
+        ("a:\n  - b\n\t- c\n", 3),
+        ("a:\r\n  b: c\r\n\t\r\n\r\n  \td: e\r\n", 5),
+    ] {
+        let error = yaml::Node::parse(Path::new("e.yml"), text)
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.starts_with(&format!("e.yml:{line}: ")) && error.contains("tab"),
+            "{text:?}: {error}"
+        );
+    }
+}
+
+#[test]
 fn help_and_version_exit_with_0_and_name_the_variables() {
     let error = from(&["--help"], &[], "").unwrap_err();
     assert_eq!(

@@ -62,6 +62,17 @@ pub(super) fn explain(text: &str, line: usize, parser_message: &str) -> String {
     parser_message.to_owned()
 }
 
+/// Returns the number of the first line after `line` whose content is indented with a tab, or else `line`.
+pub(super) fn next_line_with_tab(text: &str, line: usize) -> usize {
+    let has_tab = |text: &str| {
+        let content = text.trim_start();
+        let has_content = !content.is_empty() && !content.starts_with('#');
+        has_content && text.trim_start_matches(' ').starts_with('\t')
+    };
+    let lines_between = text.lines().skip(line).position(has_tab);
+    lines_between.map_or(line, |count| line + count + 1)
+}
+
 /// Returns the name of the format if the text is RTF or HTML. Editors and browsers may save YAML in these formats.
 pub(super) fn other_format(text: &str) -> Option<&'static str> {
     let start: String = text.trim_start().chars().take(16).collect();
