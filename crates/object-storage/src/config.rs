@@ -120,12 +120,25 @@ impl StoreConfig {
         })
     }
 
+    /// Checks the shape of the value. Call this before reading further keys of the same mapping.
+    ///
+    /// # Errors
+    /// The value is not a mapping, for example because it is the URL itself.
+    pub fn require_mapping(field: &Field<'_>) -> Result<(), ConfigError> {
+        if field.is_mapping() {
+            return Ok(());
+        }
+        let expected = "a mapping with the key `url`, such as {url: \"s3://bucket/prefix\"}";
+        Err(field.invalid_value(expected))
+    }
+
     /// Reads a mapping with `url` and the optional keys. Credentials come from the environment.
     ///
     /// # Errors
     /// The first value that is wrong, with its line.
     pub fn read(field: &Field<'_>, env: &dyn Environment) -> Result<Self, ConfigError> {
         let home = env.get("HOME").unwrap_or_default();
+        Self::require_mapping(field)?;
         field.require("url", URLS)?;
         let keys: StoreKeys = field.deserialize()?;
         let url = keys

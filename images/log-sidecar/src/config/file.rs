@@ -53,6 +53,7 @@ pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config,
 
     let mut warnings = Vec::new();
     let store_field = keys.store.field(&top);
+    StoreConfig::require_mapping(&store_field)?;
     let store_keys: LogStoreKeys = store_field.deserialize_keys(&["write-only"])?;
     let store = store(&store_field, env, &mut warnings)?;
     let mut all_logs = Vec::new();
