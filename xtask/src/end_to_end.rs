@@ -123,6 +123,7 @@ fn modules(images: &[String]) -> Result<Vec<String>> {
     for image in images {
         modules.push(format!("images::{}", image.replace('-', "_")));
         modules.push(format!("manual::{}", image.replace('-', "_")));
+        modules.push(format!("manual::breakages::{}", image.replace('-', "_")));
         let recipes = recipes_of(image)?.into_iter();
         modules.extend(recipes.map(|recipe| format!("{}::", recipe.replace('-', "_"))));
     }

@@ -234,7 +234,11 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
 
 /// Runs all blocks of the READMEs, quickstarts and guides with Docker, and then with Podman.
 fn test_manual(steps: &mut Steps) {
-    let arguments = ["--ignore-default-filter", "manual::"];
+    let arguments = [
+        "--ignore-default-filter",
+        // The table of routine operations belongs to `gate`, and relies on Docker's names of containers.
+        "--filterset=test(/^manual::/) - test(/^manual::breakages::.*::/)",
+    ];
     let mut nextest = end_to_end::nextest(arguments.map(String::from).into());
     nextest.run(steps);
 

@@ -27,6 +27,9 @@ pub mod workqueue_redis;
 
 use std::path::{Path, PathBuf};
 
+/// Begins the line in which a test of a routine operation says what it expects. xtask prints these lines as a table.
+pub const ROUTINE_MARK: &str = "routine operation: ";
+
 /// The root directory of the workspace in which this crate was compiled.
 #[must_use]
 pub fn root() -> PathBuf {

@@ -110,7 +110,34 @@ impl Report {
         for (reason, count) in skipped {
             let _ = writeln!(text, "{count:>7}  {reason}");
         }
-        text
+        text + &self.routine_table()
+    }
+
+    /// The cells of the table of routine operations that have run, with what each expects.
+    fn routine_table(&self) -> String {
+        let mut rows = Vec::new();
+        for case in &self.0 {
+            let mut lines = case.output.lines();
+            let Some((_, expected)) = lines.find_map(|it| it.split_once(e2e::ROUTINE_MARK)) else {
+                continue;
+            };
+            let mut names = case.name.rsplit("::");
+            let operation = names.next().unwrap_or_default().replace('_', " ");
+            let image = names.next().unwrap_or_default().replace('_', "-");
+            let result = match case.outcome() {
+                Outcome::Passed => "passed",
+                Outcome::Failed => "FAILED",
+                Outcome::Skipped { .. } => "skipped",
+            };
+            rows.push(format!(
+                "{image:<17} {operation:<27} {result:<7} {expected}\n"
+            ));
+        }
+        if rows.is_empty() {
+            return String::new();
+        }
+        rows.sort();
+        format!("\nRoutine operations:\n{}", rows.concat())
     }
 
     /// The names of the failed tests, such as `log-sidecar::it rotation::a_test`.
@@ -201,6 +228,24 @@ stack backtrace:
         let details = Report::parse(junit).unwrap().details();
         let expected = "failed: a::it red\n    thread 'red' panicked at a.rs:1:2:\n    1 < 2\n";
         assert!(details.ends_with(expected), "{details}");
+    }
+
+    #[test]
+    fn the_table_of_routine_operations_has_passed_and_failed_cells() {
+        let junit = format!(
+            r#"<testsuites><testsuite>
+            <testcase name="m::an_image::stall" classname="a" time="3"><failure/><system-out>{0}waits</system-out></testcase>
+            <testcase name="m::an_image::full_disk" classname="a" time="2"><system-out>{0}warns</system-out></testcase>
+            <testcase name="other" classname="a" time="1"/>
+            </testsuite></testsuites>"#,
+            e2e::ROUTINE_MARK
+        );
+
+        let table = Report::parse(&junit).unwrap().routine_table();
+        assert_eq!(
+            table.split_whitespace().collect::<Vec<_>>().join(" "),
+            "Routine operations: an-image full disk passed warns an-image stall FAILED waits"
+        );
     }
 
     #[test]

@@ -1,4 +1,19 @@
 //! Breaks the projects that the Compose guides print, and expects the status to name each cause in time.
+//!
+//! The modules that are named after images are the rows of the table of routine operations. Each test is a cell, and its
+//! name begins with the operation.
+
+mod ambassador_proxy;
+mod container_init;
+mod deployment;
+mod journal;
+mod leader_elector;
+mod log_sidecar;
+mod metrics_adapter;
+mod retry;
+mod scatter_gather;
+mod status;
+mod workqueue_worker;
 
 use std::time::{Duration, Instant};
 

@@ -2,6 +2,8 @@
 //!
 //! Only three things differ from the page: names that begin with `demo` become unique, published ports become free
 //! ones, and other projects' images become [`placeholders`].
+//!
+//! To test another version, set `TEST_MANUAL` to its source directory and `TEST_IMAGE_TAG` to the tag of its images.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -13,7 +15,7 @@ use anyhow::{Context, Error, Result, ensure};
 use e2e::guide::has_lines;
 use e2e::wait;
 use tempfile::TempDir;
-use testing::readme::{read, replace_texts};
+use testing::readme::replace_texts;
 use testing::{free_port, python};
 
 use super::page::{Step, steps};
@@ -38,6 +40,8 @@ pub(super) struct Reader {
     /// Holds the project's directory, and with Podman the program `docker`.
     home: TempDir,
     pub(super) project: PathBuf,
+    /// The source directory whose pages are read.
+    source: PathBuf,
     replacements: Vec<(String, String)>,
 }
 
@@ -58,6 +62,10 @@ impl Reader {
                 replacements.push((with(port), with(free)));
             }
         }
+        if let Some(tag) = std::env::var_os("TEST_IMAGE_TAG") {
+            let printed = format!(":{}", env!("CARGO_PKG_VERSION"));
+            replacements.push((printed, format!(":{}", tag.display())));
+        }
         let mut images = Vec::new();
         for (name, image) in placeholders::images()? {
             replacements.push((name.to_owned(), image.clone()));
@@ -67,6 +75,7 @@ impl Reader {
         let reader = Self {
             home,
             project,
+            source: std::env::var_os("TEST_MANUAL").map_or_else(e2e::root, PathBuf::from),
             replacements,
         };
         if std::env::var_os("TEST_PODMAN").is_some() {
@@ -110,7 +119,7 @@ impl Reader {
 
     /// Takes all steps of a page.
     pub(super) fn follow(&self, page: &str) -> Result<()> {
-        let steps = steps(&read(page));
+        let steps = steps(&self.read(page)?);
         ensure!(!steps.is_empty(), "{page} has no steps");
         steps
             .iter()
@@ -120,9 +129,9 @@ impl Reader {
 
     /// Follows an image's quickstart, with its how-to guides before the cleanup.
     pub(super) fn follow_quickstart_and_guides(&self, image: &str) -> Result<()> {
-        let mut all = steps(&read(&format!("docs/{image}/quickstart.md")));
+        let mut all = steps(&self.read(&format!("docs/{image}/quickstart.md"))?);
         let cleanup = all.pop();
-        all.extend(steps(&read(&format!("docs/{image}/how-to.md"))));
+        all.extend(steps(&self.read(&format!("docs/{image}/how-to.md"))?));
         all.iter()
             .chain(&cleanup)
             .try_for_each(|step| self.take(step))
@@ -130,18 +139,52 @@ impl Reader {
 
     /// Saves the files of a page, and runs none of its commands.
     pub(super) fn save_files_of(&self, page: &str) -> Result<()> {
-        let mut steps = steps(&read(page));
+        let mut steps = steps(&self.read(page)?);
         steps.retain(|step| matches!(step, Step::Save { .. }));
         steps.iter().try_for_each(|step| self.take(step))
     }
 
+    /// Writes the configuration and the Compose file of an image's README, and starts nothing.
+    pub(super) fn prepare_readme(&self, image: &str) -> Result<()> {
+        let page = format!("images/{image}/README.md");
+        self.run_without_docker(&page)?;
+        self.save_files_of(&page)
+    }
+
+    /// Runs the first Docker example of a page only for the files that it writes.
+    pub(super) fn run_without_docker(&self, page: &str) -> Result<()> {
+        let commands = self.commands_with(page, "docker")?;
+        self.run(&format!("docker() {{ :; }}\n{commands}"))
+            .map(drop)
+    }
+
+    /// The first block of commands that has `text`.
+    pub(super) fn commands_with(&self, page: &str, text: &str) -> Result<String> {
+        let found = steps(&self.read(page)?)
+            .into_iter()
+            .find_map(|step| match step {
+                Step::Run { commands, .. } if commands.contains(text) => Some(commands),
+                _ => None,
+            });
+        found.with_context(|| format!("{page} has no command with `{text}`"))
+    }
+
+    pub(super) fn read(&self, page: &str) -> Result<String> {
+        fs::read_to_string(self.source.join(page)).context(page.to_owned())
+    }
+
+    /// Writes a file of the project. Running containers see either the old or the new content.
+    pub(super) fn save(&self, path: &str, content: &str) -> Result<()> {
+        let path = self.project.join(path);
+        fs::create_dir_all(path.parent().context("a directory")?)?;
+        let draft = self.home.path().join("draft");
+        fs::write(&draft, self.adapted(content))?;
+        Ok(fs::rename(draft, path)?)
+    }
+
     fn take(&self, step: &Step) -> Result<()> {
         match step {
-            Step::Save { path, content } => {
-                let path = self.project.join(path);
-                fs::create_dir_all(path.parent().context("a directory")?)?;
-                Ok(fs::write(path, self.adapted(content))?)
-            }
+            Step::Save { path, content } => self.save(path, content),
             Step::Run { commands, output } if output.is_empty() => self.run(commands).map(drop),
             Step::Run { commands, output } => self.wait_for(commands, &output.join("\n")),
         }
@@ -186,7 +229,7 @@ impl Reader {
         Ok(printed)
     }
 
-    fn logs(&self) -> String {
+    pub(super) fn logs(&self) -> String {
         let commands = "docker ps -aq --filter name=demo | xargs -rn1 docker logs --tail 15";
         self.run(commands).unwrap_or_default()
     }

@@ -1,0 +1,42 @@
+"""Repeats a client's request, and records each result in a file that the test reads."""
+
+import itertools
+import signal
+import socket
+import threading
+from collections.abc import Callable
+from pathlib import Path
+
+SHARED = Path("/shared")
+HOST = socket.gethostname()
+stopping = threading.Event()
+signal.signal(signal.SIGTERM, lambda *_: stopping.set())
+
+
+def record(outcome: str, detail: object) -> None:
+    with (SHARED / "journal").open("a") as journal:
+        journal.write(f"{outcome} {HOST} {' '.join(str(detail).split())}\n")
+
+
+def setting(name: str, default: str = "") -> str:
+    """Returns a value that the test may change at any time."""
+    try:
+        return (SHARED / name).read_text().strip()
+    except FileNotFoundError:
+        return default
+
+
+def repeat(request: Callable[[int], object]) -> None:
+    """A request returns what it got, or None if there was nothing to do. A failed assertion is a wrong result."""
+    for number in itertools.count(1):
+        if stopping.wait(0.2):
+            return
+        if setting("idle"):
+            continue
+        try:
+            if (result := request(number)) is not None:
+                record("ok", result)
+        except AssertionError as error:
+            record("wrong", error)
+        except Exception as error:
+            record("failed", error)

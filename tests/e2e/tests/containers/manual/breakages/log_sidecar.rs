@@ -1,0 +1,213 @@
+//! The README's sidecar beside Python's rotating log handler. The references are the application's own record of its
+//! lines, and the log files.
+
+use anyhow::{Result, ensure};
+
+use super::deployment::{Deployment, cell};
+use super::retry::eventually;
+use crate::images::main_container;
+
+const LOGS: &str = "demo-logs-1 /log-sidecar";
+const CONFIG: &str = "log-sidecar/log-sidecar.yml";
+
+fn prepare(it: &Deployment) -> Result<()> {
+    it.reader.prepare_readme("log-sidecar")?;
+    // With this setting of the how-to guide, uploads happen during each operation.
+    it.run(&format!("echo 'cut: {{age: 2s}}' >> {CONFIG}"))?;
+    it.limit("logs", "log-sidecar")?;
+    it.client("app", "orders.py")
+}
+
+fn prepare_with_bucket(it: &Deployment) -> Result<()> {
+    prepare(it)?;
+    it.edit(
+        CONFIG,
+        "\"file:///var/lib/log-sidecar/store\"",
+        "'s3://my-bucket/logs/dt={date}', endpoint: 'http://store:8333'",
+    )?;
+    it.configure(
+        "logs",
+        "environment: {AWS_SHARED_CREDENTIALS_FILE: /etc/log-sidecar/credentials}",
+    )?;
+    set_key_of_sidecar(it, "one")?;
+    set_key_of_store(it, "one")?;
+    let image = main_container("SEAWEEDFS_IMAGE", "chrislusf/seaweedfs:3.97");
+    it.configure("store", &format!(
+        "image: '{image}', volumes: ['./store:/etc/store:ro'], entrypoint: [weed, server, -ip=127.0.0.1, -ip.bind=0.0.0.0, \
+         -dir=/data, -volume.max=20, -master.telemetry=false, -filer, -s3, -s3.config=/etc/store/identities.json]"
+    ))?;
+    it.run("docker compose up -d store")?;
+    eventually(|| {
+        it.run("docker exec demo-store-1 wget -q -O /dev/null http://127.0.0.1:8333/status")
+    })
+}
+
+fn set_key_of_sidecar(it: &Deployment, key: &str) -> Result<()> {
+    it.reader.save(
+        "log-sidecar/credentials",
+        &format!("[default]\naws_access_key_id = logs\naws_secret_access_key = {key}\n"),
+    )
+}
+
+fn set_key_of_store(it: &Deployment, key: &str) -> Result<()> {
+    let credentials = serde_json::json!([{"accessKey": "logs", "secretKey": key}]);
+    let file = serde_json::json!({"identities": [{"name": "logs", "actions": ["Admin"], "credentials": credentials}]});
+    it.reader.save("store/identities.json", &file.to_string())
+}
+
+fn start(it: &Deployment) -> Result<()> {
+    it.run("docker compose up -d")?;
+    it.journal.wait_for_work()?;
+    it.status(LOGS).becomes_ok()
+}
+
+/// The archive must get each written line once, byte for byte.
+fn check_archive(it: &Deployment) -> Result<()> {
+    let host = it.journal.wait_for_work()?.host;
+    it.set("idle", "yes")?;
+    eventually(|| {
+        it.output(&format!("docker exec {LOGS} cat > archive"))?;
+        let saved = it.output("awk '{print $1, length}' archive | LC_ALL=C sort")?;
+        let written = it.journal.results()?;
+        ensure!(
+            saved.lines().eq(&written),
+            "{} lines were written, and the archive has {}",
+            written.len(),
+            saved.lines().count()
+        );
+        Ok(())
+    })?;
+    it.run(&format!(
+        "docker exec {host} sh -c 'cat /logs/*.log*' | sort > files; sort archive | cmp - files"
+    ))?;
+    it.set("idle", "")
+}
+
+fn check_unharmed(it: &Deployment) -> Result<()> {
+    check_archive(it)?;
+    it.journal.expect_no_failure()?;
+    it.status(LOGS).is_ok()
+}
+
+#[test]
+fn scale() -> Result<()> {
+    cell("each replica's lines are saved once", |it| {
+        prepare(it)?;
+        start(it)?;
+        it.scale("app", 3)?;
+        it.journal.wait_for_hosts(3)?;
+        it.journal.wait_for_work()?;
+        it.scale("app", 1)?;
+        check_unharmed(it)
+    })
+}
+
+#[test]
+fn deploy() -> Result<()> {
+    cell(
+        "each line is saved once through a reload and new containers",
+        |it| {
+            prepare(it)?;
+            start(it)?;
+            it.edit(CONFIG, "age: 2s", "age: 3s")?;
+            it.run(&format!("docker exec {LOGS} ctl reload"))?;
+            it.recreate("app")?;
+            check_unharmed(it)?;
+            it.recreate("logs")?;
+            check_unharmed(it)
+        },
+    )
+}
+
+#[test]
+fn replace() -> Result<()> {
+    cell(
+        "lines wait for the store, with `trouble`, and are saved once",
+        |it| {
+            prepare_with_bucket(it)?;
+            start(it)?;
+            it.run("docker restart -t 0 demo-logs-1")?;
+            check_archive(it)?;
+            it.replace("demo-store-1", "demo_default", || {
+                it.status(LOGS).shows("trouble: store...connection")
+            })?;
+            check_archive(it)?;
+            it.journal.expect_no_failure()
+        },
+    )
+}
+
+#[test]
+fn stall() -> Result<()> {
+    cell(
+        "each line is saved once; a frozen sidecar is at most a warning",
+        |it| {
+            prepare_with_bucket(it)?;
+            start(it)?;
+            it.stall("demo-store-1")?;
+            check_unharmed(it)?;
+            it.stall("demo-logs-1")?;
+            it.status(LOGS).lacks("trouble")?;
+            check_archive(it)?;
+            it.journal.expect_no_failure()
+        },
+    )
+}
+
+#[test]
+fn overload() -> Result<()> {
+    cell(
+        "each line is saved once, also at ten times the length",
+        |it| {
+            prepare(it)?;
+            start(it)?;
+            it.set("size", "10")?;
+            it.use_all_cpus("demo-app-1")?;
+            it.set("size", "1")?;
+            check_unharmed(it)
+        },
+    )
+}
+
+#[test]
+fn full_disk() -> Result<()> {
+    cell(
+        "a full log volume is a warning, a full archive `trouble`; written lines are saved once",
+        |it| {
+            prepare(it)?;
+            it.small_volume("logs", "32m")?;
+            it.small_volume("saved", "32m")?;
+            start(it)?;
+            it.fill("demo", "logs", || {
+                it.journal.wait_for_failure("No space left")?;
+                it.status(LOGS).shows("warning...full")
+            })?;
+            check_archive(it)?;
+            it.status(LOGS).is_ok()?;
+
+            let journal = it.journal.rest()?;
+            it.fill("demo", "saved", || {
+                it.status(LOGS).shows("trouble...No space left")
+            })?;
+            check_archive(it)?;
+            journal.expect_no_failure()
+        },
+    )
+}
+
+#[test]
+fn new_secret() -> Result<()> {
+    cell(
+        "lines wait until both sides have the key, with `trouble`, and are saved once",
+        |it| {
+            prepare_with_bucket(it)?;
+            start(it)?;
+            set_key_of_store(it, "two")?;
+            it.run("docker kill -s HUP demo-store-1")?;
+            it.status(LOGS).shows("trouble...status 403")?;
+            set_key_of_sidecar(it, "two")?;
+            check_archive(it)?;
+            it.journal.expect_no_failure()
+        },
+    )
+}

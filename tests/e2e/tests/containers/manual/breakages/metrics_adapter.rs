@@ -1,0 +1,225 @@
+//! The adapter of the guide "one endpoint", beside a statsd client and prometheus_client. The reference is the
+//! application's own record of its sales.
+
+use anyhow::{Context, Result, ensure};
+
+use super::deployment::{Deployment, cell, inapplicable, writes_no_volume};
+use super::journal::Journal;
+use super::retry::eventually;
+
+const README: &str = "images/metrics-adapter/README.md";
+const METRICS: &str = "demo-metrics-1 /metrics-adapter";
+const CONFIG: &str = "metrics/metrics-adapter.yml";
+const SCRAPE: &str = "curl -sf -H 'X-Prometheus-Scrape-Timeout-Seconds: 10' localhost:9102/metrics";
+
+fn prepare(it: &Deployment) -> Result<()> {
+    it.reader
+        .save_files_of("docs/metrics-adapter/one-endpoint.md")?;
+    // This application has no JVM and no exporters.
+    it.run(&format!("sed -i '/jmx\\|exporter/d' {CONFIG}"))
+}
+
+fn start(it: &Deployment) -> Result<()> {
+    it.limit("metrics", "metrics-adapter")?;
+    it.client("app", "sales.py")?;
+    it.run("docker compose up -d metrics")?;
+    eventually(|| it.run(&format!("docker exec {METRICS} healthcheck ready")))?;
+    it.run("docker compose up -d app")?;
+    it.journal.wait_for_work()?;
+    it.run(SCRAPE)
+}
+
+/// The sum of the samples that begin with `prefix`.
+fn sum(page: &str, prefix: &str) -> Result<usize> {
+    let mut sum = 0.0;
+    for line in page.lines().filter(|line| line.starts_with(prefix)) {
+        sum += line.rsplit(' ').next().context("a value")?.parse::<f64>()?;
+    }
+    Ok(sum as usize)
+}
+
+/// Waits until a metric equals the number of sales that `count` finds in the journal.
+fn check_metric(it: &Deployment, name: &str, count: impl Fn() -> Result<usize>) -> Result<()> {
+    it.set("idle", "yes")?;
+    eventually(|| {
+        let exported = sum(&it.output(SCRAPE)?, name)?;
+        let sales = count()?;
+        ensure!(
+            exported == sales,
+            "{name} is {exported} after {sales} sales"
+        );
+        Ok(())
+    })?;
+    it.set("idle", "")
+}
+
+/// statsd must have all sales, and the Prometheus input those since `start` of the running replicas.
+fn check_sales(it: &Deployment, start: &Journal) -> Result<()> {
+    it.journal.wait_for_work()?;
+    let running = it.output("docker ps -q --filter name=demo-app")?;
+    check_metric(it, "pulled_sales_total", || {
+        Ok(start
+            .successes()?
+            .iter()
+            .filter(|sale| running.contains(&sale.host))
+            .count())
+    })?;
+    check_metric(it, "pushed_sales", || Ok(it.journal.successes()?.len()))?;
+    it.journal.expect_no_failure()
+}
+
+fn check_unharmed(it: &Deployment) -> Result<()> {
+    check_sales(it, &it.journal)?;
+    it.status(METRICS).is_ok()
+}
+
+/// A scrape must have the statsd series, and report the Prometheus input as down.
+fn check_input_is_down(it: &Deployment, finding: &str) -> Result<()> {
+    let page = it.output(SCRAPE)?;
+    ensure!(
+        sum(&page, "pushed_sales")? > 0 && !page.contains("pulled_sales"),
+        "{page}"
+    );
+    ensure!(
+        page.contains("\nmetrics_adapter_input_up") && sum(&page, "metrics_adapter_input_up")? == 0,
+        "{page}"
+    );
+    it.status(METRICS).shows(finding)
+}
+
+#[test]
+fn scale() -> Result<()> {
+    cell("the counts of all replicas are exact", |it| {
+        prepare(it)?;
+        start(it)?;
+        it.scale("app", 3)?;
+        it.journal.wait_for_hosts(3)?;
+        check_unharmed(it)?;
+        it.scale("app", 1)?;
+        check_unharmed(it)
+    })
+}
+
+#[test]
+fn deploy() -> Result<()> {
+    cell(
+        "counts stay exact through a reload and a new application",
+        |it| {
+            prepare(it)?;
+            start(it)?;
+            it.edit(CONFIG, "name: app", "name: shop")?;
+            it.run(&format!(
+                "docker exec {METRICS} ctl reload; {SCRAPE} | grep 'pulled_sales.*shop'"
+            ))?;
+            it.recreate("app")?;
+            check_unharmed(it)
+        },
+    )
+}
+
+#[test]
+fn replace() -> Result<()> {
+    cell(
+        "a dead source is down, with a finding, and is found at its new address",
+        |it| {
+            prepare(it)?;
+            start(it)?;
+            it.set("idle", "yes")?;
+            it.replace("demo-app-1", "demo_default", || {
+                check_input_is_down(it, "app: down")
+            })?;
+            let restart = it.journal.rest()?;
+            it.set("idle", "")?;
+            check_sales(it, &restart)?;
+            it.status(METRICS).lacks(": down")
+        },
+    )
+}
+
+#[test]
+fn replace_the_adapter() -> Result<()> {
+    cell(
+        "statsd goes to the old address until the application restarts, with a warning",
+        |it| {
+            prepare(it)?;
+            start(it)?;
+            it.replace("demo-metrics-1", "demo_default", || Ok(()))?;
+            it.journal.wait_for_work()?;
+            check_metric(it, "pulled_sales_total", || {
+                Ok(it.journal.successes()?.len())
+            })?;
+            check_metric(it, "pushed_sales", || Ok(0))?;
+            it.status(METRICS).shows("warning...statsd")?;
+
+            it.run("docker stop demo-app-1")?;
+            let restart = it.journal.rest()?;
+            it.run("docker start demo-app-1")?;
+            restart.wait_for_work()?;
+            check_metric(it, "pushed_sales", || Ok(restart.successes()?.len()))?;
+            it.status(METRICS).is_ok()
+        },
+    )
+}
+
+#[test]
+fn stall() -> Result<()> {
+    cell(
+        "counts stay exact; a source that outlasts the scrape's timeout is down",
+        |it| {
+            prepare(it)?;
+            start(it)?;
+            it.stall("demo-metrics-1")?;
+            check_unharmed(it)?;
+
+            it.run("docker pause demo-app-1")?;
+            check_input_is_down(it, "app")?;
+            it.run("docker unpause demo-app-1")?;
+            check_sales(it, &it.journal)?;
+            it.status(METRICS).lacks(": down")
+        },
+    )
+}
+
+#[test]
+fn overload() -> Result<()> {
+    cell("counts stay exact, with 2,000 and 20,000 series", |it| {
+        prepare(it)?;
+        it.set("size", "2000")?;
+        start(it)?;
+        it.use_all_cpus("demo-app-1")?;
+        it.set("size", "20000")?;
+        check_unharmed(it)?;
+        check_metric(it, "stock{", || Ok((1..=20_000).sum()))
+    })
+}
+
+#[test]
+fn full_disk() -> Result<()> {
+    inapplicable(README, "the adapter writes to no volume", writes_no_volume)
+}
+
+#[test]
+fn new_secret() -> Result<()> {
+    cell(
+        "only that source is down, with its status 401, until the file follows",
+        |it| {
+            prepare(it)?;
+            it.edit(
+                CONFIG,
+                "name: app",
+                "name: app, username: metrics, password-file: password",
+            )?;
+            it.reader.save("metrics/password", "one\n")?;
+            it.set("login", "metrics:one")?;
+            start(it)?;
+            check_unharmed(it)?;
+
+            it.set("login", "metrics:two")?;
+            check_input_is_down(it, "down...401")?;
+            it.reader.save("metrics/password", "two\n")?;
+            it.run(&format!("docker exec {METRICS} ctl reload"))?;
+            check_sales(it, &it.journal)?;
+            it.status(METRICS).lacks(": down")
+        },
+    )
+}
