@@ -141,7 +141,8 @@ pub(crate) fn tests_conf() -> bool {
     let matches = command()
         .ignore_errors(true)
         .try_get_matches_from(std::env::args_os());
-    matches.is_ok_and(|matches| matches.get_flag("test_conf"))
+    // After an invalid value, clap may not have filled in the default of the flag.
+    matches.is_ok_and(|matches| matches.get_one("test_conf") == Some(&true))
 }
 
 /// Whether the command line has `--version` under our own name. `-V` and a link named `nutcracker` print no commit.
