@@ -25,6 +25,9 @@ pub trait ImageArgs: Args {
     /// The subcommands that only this image has, or `()` for none.
     type Subcommand: clap::Subcommand + Debug + Send + Sync;
 
+    /// The examples, the common flags and the groups of the help.
+    const HELP: help::Outline = help::Outline::PLAIN;
+
     /// The names of the subcommands that run a service. The others are one-off commands, whose failure the pod ignores.
     const SERVICES: &[&str] = &[];
 }
@@ -162,7 +165,12 @@ pub fn load_with_ctl<A: ImageArgs, C: clap::Subcommand + ctl::ImageCommand>(
     // as `--url`.
     if let Some((typed, words)) = command_line.split_at_subcommand("ctl") {
         memory::run_as_command();
-        let matches = ctl::full_command::<C>(image).try_get_matches_from(words)?;
+        let matches = ctl::full_command::<C>(image)
+            .try_get_matches_from(words)
+            .map_err(|error| {
+                let command = ctl::full_command::<C>(image);
+                help::lay_out(error, command, words, &help::Outline::PLAIN, None)
+            })?;
         let settings = command_line
             .config_path(&typed)
             .and_then(|path| file(&path).ok())
@@ -189,7 +197,10 @@ pub fn load_with_ctl<A: ImageArgs, C: clap::Subcommand + ctl::ImageCommand>(
         Err(error) if error.use_stderr() && names_healthcheck => {
             return Ok(Invocation::Healthcheck(Err(error.into())));
         }
-        Err(error) => return Err(error.into()),
+        Err(error) => {
+            let (command, argv) = command_line.into_parts();
+            return Err(help::lay_out(error, command, &argv, &A::HELP, Some(image)).into());
+        }
     };
     let config = command_line.config_path(&typed);
     if let Some(("check", matches)) = typed.subcommand()

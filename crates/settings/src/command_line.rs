@@ -1,7 +1,6 @@
 //! Parses the command line, and completes it with the values from the environment and the configuration file.
 
 use std::any::TypeId;
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -43,7 +42,7 @@ impl<'a> CommandLine<'a> {
         argv: Vec<OsString>,
         env: &'a dyn Environment,
     ) -> Self {
-        let mut command = adapt_flags(command, image, &argv, env);
+        let mut command = adapt_flags(command, &argv, env);
         command.build();
         Self {
             image,
@@ -78,6 +77,12 @@ impl<'a> CommandLine<'a> {
         } else {
             self.command.try_get_matches_from_mut(&self.argv)
         }
+    }
+
+    /// Returns the built command and the arguments.
+    #[must_use]
+    pub fn into_parts(self) -> (Command, Vec<OsString>) {
+        (self.command, self.argv)
     }
 
     /// Returns the path of the configuration file: from the flag, else from its variable, else the image's default.
@@ -187,46 +192,14 @@ pub fn typed_value(matches: &ArgMatches, id: &str) -> Option<String> {
 
 /// Prepares the flags for one command line. Work that this command line does not need is left out, because
 /// container-init must start its program within a millisecond.
-fn adapt_flags(
-    command: Command,
-    image: &Image,
-    argv: &[OsString],
-    env: &dyn Environment,
-) -> Command {
+fn adapt_flags(command: Command, argv: &[OsString], env: &dyn Environment) -> Command {
     let command = read_home_in_paths(command, env);
-    let words = || argv.iter().skip(1).take_while(|word| *word != "--");
-    let names_subcommand =
-        words().any(|word| word == "help" || command.find_subcommand(word).is_some());
-    let may_request_help = words().any(|word| match word.as_encoded_bytes() {
-        [b'-', b'-', long @ ..] => long == b"help",
-        [b'-', ..] => true,
-        _ => false,
-    });
-
-    if names_subcommand {
-        return describe_variables(command, image);
+    let mut words = argv.iter().skip(1).take_while(|word| *word != "--");
+    if words.any(|word| word == "help" || command.find_subcommand(word).is_some()) {
+        return command;
     }
     // clap would copy each global flag into each subcommand.
-    let command = command.mut_args(|arg| arg.global(false));
-    if may_request_help {
-        describe_variables(command, image)
-    } else {
-        command
-    }
-}
-
-/// Adds `[env: NAME]` to the help of every flag.
-fn describe_variables(command: Command, image: &Image) -> Command {
-    let names: BTreeMap<String, String> = settable(&command)
-        .filter_map(|arg| Some((arg.get_id().to_string(), image.variable(arg.get_long()?))))
-        .collect();
-    command.mut_args(|arg| {
-        let Some(name) = names.get(arg.get_id().as_str()) else {
-            return arg;
-        };
-        let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-        arg.help(format!("{help} [env: {name}]"))
-    })
+    command.mut_args(|arg| arg.global(false))
 }
 
 /// Lets `~/` stand for the home directory in every flag that is a path. A shell replaces it only at the

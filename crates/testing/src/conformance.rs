@@ -17,6 +17,7 @@ mod ctl;
 mod drain;
 mod flood;
 mod health;
+mod help;
 mod inspect;
 mod instance;
 mod limits;
@@ -55,6 +56,7 @@ pub use health::{
     blocked_log_thread, blocked_thread, default_time_until_a_blocked_thread_is_noticed,
     health_check_finds_the_process, health_check_of_haproxy,
 };
+pub use help::help_is_readable_and_its_examples_work;
 pub use inspect::{
     network_has_round_trip_times, profile_beside_a_debugger, profile_that_is_cancelled,
     profiles_under_load, threads_have_stacks,
@@ -229,6 +231,7 @@ macro_rules! conformance {
         $crate::conformance! { $subject;
             default_ports_are_in_the_manual
             every_url_setting_is_listed
+            help_is_readable_and_its_examples_work
             interface_offered_by_released_versions
             secrets_in_urls_are_not_shown
             version_names_the_commit

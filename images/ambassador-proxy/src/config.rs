@@ -13,6 +13,7 @@ mod conflicts;
 mod generated;
 mod keys;
 pub(crate) mod lint;
+mod outline;
 mod pools;
 pub(crate) mod subcommands;
 #[cfg(test)]

@@ -5,6 +5,7 @@ pub(crate) mod combinations;
 pub(crate) mod emulation;
 #[cfg(test)]
 mod generated;
+mod outline;
 mod subcommands;
 pub(crate) mod values;
 

@@ -13,6 +13,7 @@ mod exec;
 mod files;
 mod label;
 mod original;
+mod outline;
 mod raft;
 mod subcommands;
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod file;
 #[cfg(test)]
 mod generated;
 mod keys;
+mod outline;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

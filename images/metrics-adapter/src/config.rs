@@ -13,6 +13,7 @@ mod inputs;
 mod jmx;
 mod keys;
 mod native;
+mod outline;
 mod prometheus;
 mod pulled;
 mod pushed;

@@ -39,7 +39,7 @@ pub const IMAGE: Image = Image {
     name: "metrics-adapter",
     version: env!("CARGO_PKG_VERSION"),
     pattern: "adapter",
-    about: "Exports statsd, JMX, Graphite, Jolokia and JSON metrics to Prometheus",
+    about: "Exports statsd, JMX, Graphite, Jolokia and JSON to Prometheus, and merges /metrics endpoints",
     probe_port: 9631,
     admin_port: 9632,
 };

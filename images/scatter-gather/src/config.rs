@@ -7,6 +7,7 @@ mod header_files;
 mod leaf;
 pub(crate) mod leaves_file;
 mod merge;
+mod outline;
 mod route;
 mod subcommands;
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod file;
 #[cfg(test)]
 mod generated;
 mod notify;
+mod outline;
 mod redis_args;
 mod scale;
 mod stage;

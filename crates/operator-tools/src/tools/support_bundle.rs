@@ -26,7 +26,7 @@ const FILES: [(&str, &str); 8] = [
     ("profile.pb.gz", "profile?seconds=2"),
 ];
 
-/// Archive status, configuration, metrics, logs, threads and a short profile for a bug report
+/// Archive status, settings, metrics, logs, threads and a profile for a bug report
 #[derive(Args, Debug)]
 // The commands of an image are listed before this one.
 #[command(display_order = 100)]

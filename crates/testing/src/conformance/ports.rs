@@ -12,8 +12,12 @@ const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operate/READ
 /// # Panics
 /// An address is missing from the table, or differs.
 pub fn default_ports_are_in_the_manual(subject: &Subject) {
-    let help = child::command(&subject.program, &["-h"]).output().unwrap();
+    let help = child::command(&subject.program, &["--help"])
+        .output()
+        .unwrap();
     let help = String::from_utf8([help.stdout, help.stderr].concat()).unwrap();
+    // The description of a flag is on the lines below its name.
+    let help = help.replace("\n          ", " ");
     let mut defaults = BTreeSet::new();
     let mut host = "";
     let mut port = None;

@@ -35,4 +35,6 @@ pub(crate) struct LocateArgs {
 
 impl ImageArgs for Args {
     type Subcommand = OwnCommand;
+
+    const HELP: help::Outline = super::outline::HELP;
 }

@@ -56,5 +56,6 @@ pub(crate) struct CheckArgs {
 impl ImageArgs for Args {
     type Subcommand = OwnCommand;
 
+    const HELP: help::Outline = super::outline::HELP;
     const SERVICES: &[&str] = &["sidecar"];
 }

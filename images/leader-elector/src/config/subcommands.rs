@@ -120,4 +120,6 @@ pub struct InstallArgs {
 
 impl ImageArgs for Args {
     type Subcommand = OwnCommand;
+
+    const HELP: help::Outline = super::outline::HELP;
 }

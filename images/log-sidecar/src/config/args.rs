@@ -269,5 +269,6 @@ fn without_flags_of_process(command: Command) -> Command {
 impl ImageArgs for Args {
     type Subcommand = OwnSubcommand;
 
+    const HELP: help::Outline = super::outline::HELP;
     const SERVICES: &[&str] = &["run"];
 }

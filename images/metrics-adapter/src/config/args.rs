@@ -412,6 +412,7 @@ fn octal(text: &str) -> anyhow::Result<u32> {
 impl ImageArgs for Args {
     type Subcommand = OwnSubcommand;
 
+    const HELP: management::help::Outline = super::outline::HELP;
     const SERVICES: &[&str] = &["statsd", "jmx"];
 }
 

@@ -40,4 +40,6 @@ pub(crate) struct AdviseArgs {
 
 impl ImageArgs for Args {
     type Subcommand = OwnCommand;
+
+    const HELP: help::Outline = super::outline::HELP;
 }

@@ -37,7 +37,7 @@ const PRUNE_HELP: &str =
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum OwnCommand {
     /// Serve the queue and run its commands in one process [default command]
-    #[command(defer(|run| run::group_flags(help::hide(run, &["url"]))))]
+    #[command(defer(|run| help::hide(run, &["url"])))]
     Run(Box<RunArgs>),
     /// Run the pipeline of --config or ./pipeline.yml for some files, without a server. A rerun skips what is unchanged
     #[command(defer(|make| help::show_only(make, &["config", "state", "jobs", "grace"])))]
@@ -112,6 +112,7 @@ pub(crate) struct ImportArgs {
 impl ImageArgs for Args {
     type Subcommand = OwnCommand;
 
+    const HELP: help::Outline = super::outline::HELP;
     const SERVICES: &[&str] = &["run", "serve", "work", "shim", "scale"];
 }
 

@@ -31,11 +31,11 @@ fn suggests_url(text: &str) -> bool {
 
 fn add_flags(program: &Path, command: Option<&str>, found: &mut BTreeSet<String>) {
     let help = child::command(program, command.as_slice())
-        .arg("-h")
+        .arg("--help")
         .output()
         .unwrap();
     let help = String::from_utf8([help.stdout, help.stderr].concat()).unwrap();
-    // The description of a long flag is on the next line.
+    // The description of a flag is on the lines below its name.
     let help = help.replace("\n          ", " ");
 
     let mut subcommands = Vec::new();

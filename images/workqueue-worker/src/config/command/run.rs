@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{ArgAction, Command, value_parser};
+use clap::{ArgAction, value_parser};
 use queue::StageName;
 use queue::notify::Target;
 
-use super::{PRUNE_HELP, QUEUE_FLAGS, REDIS_FLAGS, STAGES_HELP, notify_help};
+use super::{PRUNE_HELP, STAGES_HELP, notify_help};
 use crate::config::notify;
 use crate::inputs::rows::RowArgs;
 use crate::inputs::walk::FilterArgs;
@@ -59,15 +59,4 @@ pub(crate) struct RunArgs {
     #[arg(id = "stage", long, value_name = "STAGE", value_delimiter = ',', help = STAGES_HELP)]
     #[arg(conflicts_with = "each", help_heading = None)]
     pub(super) stages: Vec<StageName>,
-}
-
-/// Puts the image's flags under headings.
-pub(super) fn group_flags(command: Command) -> Command {
-    command.mut_args(|arg| match arg.get_long() {
-        Some(name) if REDIS_FLAGS.contains(&name) => arg.help_heading("Queue on Redis"),
-        Some(name) if QUEUE_FLAGS.contains(&name) || name == "token-file" => {
-            arg.help_heading("Queue server")
-        }
-        _ => arg,
-    })
 }

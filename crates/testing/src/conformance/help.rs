@@ -1,0 +1,114 @@
+//! Checks the layout of an image's help, and runs the examples that the help prints.
+
+mod examples;
+
+use std::path::Path;
+use std::process::Command;
+
+use nix::pty::{Winsize, openpty};
+
+use super::Subject;
+use crate::child;
+
+const SCREEN_LINES: usize = 40;
+const PIPE_COLUMNS: usize = 100;
+const SHARED_COMMANDS: [&str; 4] = ["check", "ctl", "healthcheck", "help"];
+/// The variable of a flag that only the proxy itself sets.
+const HIDDEN: &str = "AMBASSADOR_PROXY_BACKGROUND";
+
+/// `-h` fits a screen, `--help` has every released variable, both are wrapped, and the two examples work.
+///
+/// # Panics
+/// A page is too long, too wide or incomplete, or an example fails.
+pub fn help_is_readable_and_its_examples_work(subject: &Subject) {
+    let program = &subject.program;
+    let image = program.file_name().unwrap().to_str().unwrap();
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../images/{image}/tests"));
+    let short = in_pipe(program, &["-h"]);
+    let long = in_pipe(program, &["--help"]);
+
+    let commands: Vec<&str> = entries(&long, "Commands:")
+        .filter_map(|entry| entry.split(' ').next())
+        .collect();
+    assert!(commands.ends_with(&SHARED_COMMANDS), "{long}");
+    check_layout(program, &[]);
+    for command in commands.into_iter().filter(|it| *it != "help") {
+        assert!(short.contains(&format!(" {command}")), "{command}: {short}");
+        check_layout(program, &[command]);
+    }
+
+    let narrow = in_terminal(program, &["--help"], 60);
+    let prefix = format!("{}_", image.replace('-', "_").to_uppercase());
+    let offered = std::fs::read_to_string(tests.join("offered/interface.txt")).unwrap();
+    for variable in offered
+        .lines()
+        .filter_map(|line| line.strip_prefix("variable "))
+    {
+        let is_shown = narrow.contains(&format!("[env: {variable}]"));
+        assert!(is_shown || variable == HIDDEN, "{variable}: {narrow}");
+    }
+
+    let printed: Vec<&str> = entries(&short, "Examples:")
+        .filter(|line| !line.starts_with('#'))
+        .collect();
+    assert_eq!(printed.len(), 2, "{short}");
+    examples::run(
+        program,
+        &printed,
+        &prefix,
+        &tests.join("help-examples.json"),
+    );
+}
+
+fn check_layout(program: &Path, command: &[&str]) {
+    for flag in ["-h", "--help"] {
+        let words = [command, &[flag]].concat();
+        let piped = in_pipe(program, &words);
+        assert!(width(&piped) <= PIPE_COLUMNS, "too wide:\n{piped}");
+        if flag == "-h" {
+            assert!(piped.lines().count() <= SCREEN_LINES, "too long:\n{piped}");
+        }
+
+        let wrapped = in_terminal(program, &words, 80);
+        assert!(width(&wrapped) <= 80, "too wide:\n{wrapped}");
+        assert!(
+            wrapped.split_whitespace().eq(piped.split_whitespace()),
+            "wrapping has changed the words:\n{wrapped}"
+        );
+    }
+}
+
+fn width(page: &str) -> usize {
+    page.lines().map(|line| line.chars().count()).max().unwrap()
+}
+
+/// The first line of each entry below a heading.
+fn entries<'a>(page: &'a str, heading: &'a str) -> impl Iterator<Item = &'a str> {
+    page.lines()
+        .skip_while(move |line| *line != heading)
+        .skip(1)
+        .map_while(|line| line.strip_prefix("  "))
+        .filter(|line| !line.starts_with(' '))
+}
+
+fn in_pipe(program: &Path, words: &[&str]) -> String {
+    page_of(&mut child::command(program, words))
+}
+
+/// Returns the page that a pager in a terminal of this width gets.
+fn in_terminal(program: &Path, words: &[&str], columns: u16) -> String {
+    let size = Winsize {
+        ws_row: 24,
+        ws_col: columns,
+        ws_xpixel: 0,
+        ws_ypixel: 0,
+    };
+    let terminal = openpty(&size, None).unwrap();
+    page_of(child::command(program, words).stderr(terminal.slave))
+}
+
+fn page_of(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
