@@ -188,6 +188,7 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
         && let Some(dir) = &raft.data_dir
     {
         handle.add_data_dir("the Raft state", dir);
+        status::watch_disk(&handle, dir.clone());
     }
     handle.without_saved_state(WHY_NO_SAVED_STATE);
     let backend_of_check = Arc::clone(&backend);

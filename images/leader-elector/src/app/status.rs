@@ -1,5 +1,6 @@
 //! Describes the members of the group and the leaders of the elections, for `ctl status` and the web UI.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use management::Handle;
@@ -9,10 +10,30 @@ use raft_leases::Boottime;
 use crate::agent::{Agent, ExecMetadata};
 use crate::backend::{MemberStatus, View};
 
+/// A disk counts as full below this size, or below a twentieth if that is less.
+const FREE_BYTES_MIN: u64 = 16 * 1024 * 1024;
+
 /// Adds the local state of this sidecar to the status. No request goes to another member, etcd or Kubernetes.
 pub(super) fn add_to(handle: &Handle, agent: Arc<Agent>) {
     handle.set_remedy("quorum", backend_remedy(agent.backend().name()));
     handle.add_status(move |facts| describe(&agent, facts));
+}
+
+/// Warns while the disk of the Raft state is full. A member exits when a write fails, but can work for a while after
+/// its restart, so the other members hardly notice.
+pub(super) fn watch_disk(handle: &Handle, dir: PathBuf) {
+    handle.add_status(move |facts| {
+        let Ok(disk) = rustix::fs::statvfs(&dir) else {
+            return;
+        };
+        let total_bytes = disk.f_blocks.saturating_mul(disk.f_frsize);
+        let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
+        if free_bytes < FREE_BYTES_MIN.min(total_bytes / 20) {
+            let cause = format!("the disk of {} is full", dir.display());
+            let remedy = "free or enlarge the volume; this member exits whenever a write fails";
+            facts.report(Level::Warning, "disk", &cause, remedy);
+        }
+    });
 }
 
 fn backend_remedy(backend: &str) -> &'static str {
