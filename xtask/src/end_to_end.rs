@@ -135,10 +135,11 @@ mod tests {
     use super::*;
 
     /// Modules whose tests run all images together.
-    const OF_ALL_IMAGES: [&str; 6] = [
+    const OF_ALL_IMAGES: [&str; 7] = [
         "document_search::",
         "monitoring::",
         "overload::",
+        "podman::",
         "release::",
         "restricted::",
         "usual_file::",

@@ -8,7 +8,7 @@ use crate::nextest::Nextest;
 use crate::process::{Selection, chosen_images};
 use crate::steps::Steps;
 use crate::test::ALL_TARGETS;
-use crate::{dist, end_to_end, images};
+use crate::{dist, end_to_end, images, setup};
 
 /// The integration tests that run the binaries in `TEST_BINARIES`.
 pub(crate) const OF_ANY_BUILD: &str =
@@ -99,6 +99,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     let mut steps = Steps::default();
     steps.run("build", || {
         end_to_end::prepare()?;
+        setup::for_podman()?;
         images::build(&needed, &args.profile)?;
         runs.iter().try_for_each(|(_, tests)| tests.build())
     });

@@ -244,6 +244,9 @@ fn test_manual(steps: &mut Steps) {
 
     if steps.run("install Podman", setup::for_podman).is_some() {
         nextest.variables = vec![("TEST_PODMAN", "1".to_owned())];
+        nextest
+            .arguments
+            .push("--filterset=test(/^podman::/)".to_owned());
         nextest.run(steps);
     }
 }

@@ -40,6 +40,7 @@ pub(super) const VIRTUAL_MACHINE: &[Package] = &[
 
 pub(super) const PODMAN: &[Package] = &[
     package("aardvark-dns", File("/usr/lib/podman/aardvark-dns")),
+    package("busybox-static", Program("busybox")),
     package("netavark", File("/usr/lib/podman/netavark")),
     program("podman"),
 ];

@@ -19,6 +19,7 @@ mod manual;
 mod metrics;
 mod monitoring;
 mod overload;
+mod podman;
 mod redis_cluster;
 #[cfg(feature = "release")]
 mod release;
