@@ -33,7 +33,7 @@ impl Documents {
         create(&self.full_page, &page::empty_full_page())
     }
 
-    /// Replaces the plot of an image, its section on both benchmark pages, and its row on the front page.
+    /// Replaces the plot of an image, its section on both benchmark pages, and its rows on the front page.
     pub(crate) fn write(&self, image: &Image, report: &Report, origin: &Origin) -> Result<()> {
         if !self.short_page.exists() {
             self.begin(origin)?;
@@ -57,7 +57,8 @@ impl Documents {
             page::replace_section(text, image.name, &section)
         })?;
         update(&self.front_page, |text| {
-            front_page::replace_row(text, image.name, headlines[0].comparison)
+            let all = report.comparisons.iter();
+            front_page::replace_rows(text, image.name, all.filter(|it| it.case.label == ordinary))
         })
     }
 }

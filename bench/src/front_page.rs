@@ -1,39 +1,57 @@
-//! Puts the ordinary result of an image into the table of the README.
+//! Puts the ordinary results of an image into the table of the README.
 
 use anyhow::{Context, Result};
 
 use crate::comparison::Comparison;
 
-/// Replaces the row that links to an image's benchmark.
-pub(crate) fn replace_row(page: &str, image: &str, ordinary: &Comparison) -> Result<String> {
-    let first_cell = format!("| [{image}](docs/benchmarks.md#{image}) |");
-    let old_row = page
-        .lines()
-        .find(|line| line.starts_with(&first_cell))
-        .with_context(|| format!("add a row that begins with \"{first_cell}\""))?;
+/// Replaces the row that links to an image's benchmark, and the rows of further peers below it.
+pub(crate) fn replace_rows<'a>(
+    page: &str,
+    image: &str,
+    ordinary: impl IntoIterator<Item = &'a Comparison>,
+) -> Result<String> {
+    let link = format!("[{image}](docs/benchmarks.md#{image})");
+    let (before, rest) = page
+        .split_once(&format!("| {link} |"))
+        .with_context(|| format!("add a row that begins with \"| {link} |\""))?;
 
-    let [label, ours, peer, _] = ordinary.cells(None);
-    let verdict = ordinary.verdict();
-    let row = format!("{first_cell} {label} | {ours} | {peer} | {verdict} |");
-    Ok(page.replacen(old_row, &row, 1))
+    let mut text = before.to_owned();
+    for (index, comparison) in ordinary.into_iter().enumerate() {
+        let [label, ours, peer, _] = comparison.cells(None);
+        let verdict = comparison.verdict();
+        if index == 0 {
+            text += &format!("| {link} | {label} | {ours} | {peer} | {verdict} |\n");
+        } else {
+            text += &format!("| | | | {peer} | {verdict} |\n");
+        }
+    }
+
+    let below = rest.split_inclusive('\n').skip(1);
+    text.extend(below.skip_while(|line| line.starts_with("| |")));
+    Ok(text)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::replace_row;
+    use super::replace_rows;
     use crate::comparison::Case;
     use crate::report::Report;
     use crate::report::tests::results;
 
     #[test]
-    fn row_replaces_only_itself() {
+    fn rows_replace_only_those_of_their_image() {
         let mut report = Report::default();
         report.record(Case::cost("Start", "ms"), &results(&[4.0, 2.0]), "value");
-        let ordinary = &report.comparisons[0];
-        let page = "| [a](docs/benchmarks.md#a) | old |\n| [b](docs/benchmarks.md#b) | kept |\n";
+        report.record(Case::cost("Start", "ms"), &results(&[4.0, 8.0]), "value");
+        let ordinary = &report.comparisons;
+        let page = "| [a](docs/benchmarks.md#a) | old |\n| [b](docs/benchmarks.md#b) | kept |\n| | kept |\n";
 
-        let expected = page.replace("old", "Start | 4.00 ms | tini: 2.00 ms | worse");
-        assert_eq!(replace_row(page, "a", ordinary).unwrap(), expected);
-        assert!(replace_row(page, "c", ordinary).is_err());
+        let expected = page.replace(
+            "old",
+            "Start | 4.00 ms | tini: 2.00 ms | worse |\n| | | | tini: 8.00 ms | better",
+        );
+        assert_eq!(replace_rows(page, "a", ordinary).unwrap(), expected);
+        assert_eq!(replace_rows(&expected, "a", ordinary).unwrap(), expected);
+        assert!(replace_rows(page, "c", ordinary).is_err());
     }
 }

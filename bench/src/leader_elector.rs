@@ -20,8 +20,9 @@ pub(crate) const IMAGE: Image = Image {
     programs: &[("etcd", "--version")],
     packages: &[],
     pinned: false,
-    ordinary: "CPU time per renewal: without batches, sent to the Raft leader",
-    method: "Each program runs three members on loopback, with state on disk and its default Raft \
+    ordinary: "CPU time per renewal: one lease per request",
+    method: "Clients send their renewals to the Raft leader. \
+             Each program runs three members on loopback, with state on disk and its default Raft \
              election timeout: 450 ms for leader-elector and 1,000 ms for etcd. leader-elector \
              replicates each lease renewal; etcd keeps it only in its leader's memory. After a \
              failure, an application also waits for the old lease to expire; the [other \

@@ -33,7 +33,7 @@ const FULL_INTRODUCTION: &str = "\
 /// The short page before any image is measured.
 pub(crate) fn empty_short_page(origin: &Origin) -> String {
     empty_page(format!(
-        "{SHORT_INTRODUCTION}\n- Command: `cargo xtask bench`, which writes this page\n{}",
+        "{SHORT_INTRODUCTION}\n- Command: `cargo xtask bench [IMAGE]`, which writes this page\n{}",
         origin.list("")
     ))
 }
@@ -76,9 +76,9 @@ pub(crate) fn short_section(image: &Image, headlines: &[Headline<'_>], report: &
     );
     text += report.skipped();
     if let Some(size) = report.median(Case::SIZE) {
-        text += &format!("Size of the binary: {} MB. ", number(size));
+        text += &format!("Size of the binary: {} MB.\n", number(size));
     }
-    text + &format!("Command: `cargo xtask bench {name}`.\n")
+    text
 }
 
 /// The text below an image's heading on the other page: all that the short page lacks.
@@ -160,7 +160,7 @@ Both start `echo`.
 
 **dumb-init was skipped:** it needs `--dumb-init PATH`. It was a tie.
 
-Size of the binary: 5.90 MB. Command: `cargo xtask bench container-init`.
+Size of the binary: 5.90 MB.
 ";
         assert_eq!(short_section(&image, &headlines, &report), expected);
     }

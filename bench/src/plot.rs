@@ -1,10 +1,11 @@
 //! Draws the ratios of the short page as a bar chart in SVG. For costs and rates alike, a bar points
-//! to the right if the image is better. The figures themselves are only in the table.
+//! to the right if the image is better.
 
 use std::cmp::Ordering;
 
 use crate::comparison::Comparison;
 use crate::headline::Headline;
+use crate::table::number;
 
 /// Width of the picture. All lengths are in pixels.
 const WIDTH: usize = 800;
@@ -64,7 +65,7 @@ fn scale(image: &str, top: usize) -> String {
     )
 }
 
-/// Draws the title and the bar of a comparison, from `top` downwards.
+/// Draws the title, the bar and the values of a comparison, from `top` downwards.
 fn bar(comparison: &Comparison, top: usize) -> String {
     let title = format!("{}, beside {}", comparison.case.label, comparison.peer);
     let colour = match comparison.clear_advantage().total_cmp(&1.0) {
@@ -74,11 +75,28 @@ fn bar(comparison: &Comparison, top: usize) -> String {
     };
     let end = position(comparison.advantage());
     format!(
-        "{}<rect x=\"{}\" y=\"{}\" width=\"{}\" height=\"16\" fill=\"{colour}\"/>\n",
+        "{}<rect x=\"{}\" y=\"{}\" width=\"{}\" height=\"16\" fill=\"{colour}\"/>\n{}",
         label(CENTRE, top, &title),
         end.min(CENTRE),
         top + LINE,
-        end.abs_diff(CENTRE).max(2)
+        end.abs_diff(CENTRE).max(2),
+        values(comparison, end, top + LINE)
+    )
+}
+
+/// Draws the figures of the image and of the peer, on the side of the centre that the bar leaves free.
+fn values(comparison: &Comparison, bar_end: usize, top: usize) -> String {
+    let (x, anchor) = if bar_end < CENTRE {
+        (CENTRE + MARGIN / 2, "start")
+    } else {
+        (CENTRE - MARGIN / 2, "end")
+    };
+    let ours = number(comparison.ours.median());
+    let theirs = number(comparison.theirs.median());
+    let unit = comparison.case.unit;
+    format!(
+        "<text x=\"{x}\" y=\"{}\" text-anchor=\"{anchor}\" font-weight=\"bold\">{ours} {unit} vs {theirs} {unit}</text>\n",
+        top + 12
     )
 }
 
@@ -110,6 +128,25 @@ mod tests {
     use crate::comparison::Case;
     use crate::report::Report;
     use crate::report::tests::results;
+
+    #[test]
+    fn values_stand_opposite_the_bar() {
+        for (values, expected) in [
+            (
+                [1.0, 10.0],
+                r#"<text x="393" y="32" text-anchor="end" font-weight="bold">1.00 ms vs 10.0 ms<"#,
+            ),
+            (
+                [10.0, 1.0],
+                r#"<text x="407" y="32" text-anchor="start" font-weight="bold">10.0 ms vs 1.00 ms<"#,
+            ),
+        ] {
+            let mut report = Report::default();
+            report.record(Case::cost("Start", "ms"), &results(&values), "value");
+            let svg = bar(&report.comparisons[0], 0);
+            assert!(svg.contains(expected), "{svg}");
+        }
+    }
 
     #[test]
     fn better_is_to_the_right_for_costs_and_rates() {

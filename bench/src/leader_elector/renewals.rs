@@ -32,8 +32,8 @@ const ETCD_RENEW: &str = "/v3/lease/keepalive";
 
 /// Renewals in each request, whether they are sent to the leader, and the label in tables.
 const CASES: [(usize, bool, &str); 3] = [
-    (1, true, "without batches, sent to the Raft leader"),
-    (1, false, "without batches, sent to a follower"),
+    (1, true, "one lease per request"),
+    (1, false, "one lease per request to a follower"),
     (MANY, true, "batches of 16, sent to the Raft leader"),
 ];
 

@@ -1,4 +1,4 @@
-//! The figures of the front page are those of the benchmark page.
+//! The figures of the front page and of the charts are those of the benchmark page.
 
 use crate::{images, read};
 
@@ -33,6 +33,10 @@ fn the_front_page_has_the_ordinary_result_of_each_image_and_no_other_figure() {
         let (_, verdict) = ratio.rsplit_once(' ').unwrap();
         let link = format!("[{image}](docs/benchmarks.md#{image})");
         expected.push([&link, figure, ours, peer, verdict].map(str::to_owned));
+        for other_peer in rows[1..].iter().take_while(|row| row[1].is_empty()) {
+            let (_, verdict) = other_peer[4].rsplit_once(' ').unwrap();
+            expected.push(["", "", "", other_peer[3], verdict].map(str::to_owned));
+        }
     }
 
     let readme = read("README.md");
@@ -41,5 +45,22 @@ fn the_front_page_has_the_ordinary_result_of_each_image_and_no_other_figure() {
     for line in performance.lines().filter(|line| !line.starts_with('|')) {
         let has_figure = line.contains(|character: char| character.is_ascii_digit());
         assert!(!has_figure, "a figure outside the table: {line}");
+    }
+}
+
+#[test]
+fn each_chart_has_the_values_of_its_table() {
+    let benchmarks = read("docs/benchmarks.md");
+    for image in images() {
+        let mut ours = "";
+        for row in rows(section(&benchmarks, &image).unwrap_or_default()) {
+            if !row[2].is_empty() {
+                ours = row[2];
+            }
+            let (_, theirs) = row[3].split_once(": ").unwrap();
+            let values = [ours, theirs].map(|cell| cell.split(", of which").next().unwrap());
+            let chart = read(&format!("docs/pictures/bench-{image}.svg"));
+            assert!(chart.contains(&values.join(" vs ")), "{image}: {values:?}");
+        }
     }
 }
