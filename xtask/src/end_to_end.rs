@@ -7,28 +7,20 @@ use crate::process::{Selection, chosen_images, recipes_of};
 use crate::steps::Steps;
 use crate::{dist, images, setup, stand_ins};
 
+const OF_THE_COMPOSE_GUIDE: &[&str] = &[
+    "ambassador-proxy",
+    "container-init",
+    "leader-elector",
+    "log-sidecar",
+    "metrics-adapter",
+];
+
 /// Filters for the tests that belong to no recipe, with the images that each runs. The tests that run all images
 /// together are not listed, so no selection of images includes them.
 const OTHER_TESTS: [(&str, &[&str]); 14] = [
     ("manual::one_of_three_crons", &["leader-elector"]),
-    (
-        "manual::breakages::of_a_pod",
-        &[
-            "ambassador-proxy",
-            "container-init",
-            "log-sidecar",
-            "metrics-adapter",
-        ],
-    ),
-    (
-        "manual::breakages::of_ordinary",
-        &[
-            "ambassador-proxy",
-            "container-init",
-            "log-sidecar",
-            "metrics-adapter",
-        ],
-    ),
+    ("manual::breakages::of_", OF_THE_COMPOSE_GUIDE),
+    ("manual::compose_guide::", OF_THE_COMPOSE_GUIDE),
     (
         "applications::flask",
         &["ambassador-proxy", "log-sidecar", "metrics-adapter"],
@@ -44,15 +36,7 @@ const OTHER_TESTS: [(&str, &[&str]); 14] = [
     ("copies::", &["workqueue-worker"]),
     ("lost_network::", &["ambassador-proxy"]),
     ("management::", &["leader-elector"]),
-    (
-        "manual::django",
-        &[
-            "ambassador-proxy",
-            "container-init",
-            "log-sidecar",
-            "metrics-adapter",
-        ],
-    ),
+    ("manual::django", OF_THE_COMPOSE_GUIDE),
     ("workqueue_bucket::", &["workqueue-worker"]),
 ];
 

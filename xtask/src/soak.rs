@@ -236,8 +236,8 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
 fn test_manual(steps: &mut Steps) {
     let arguments = [
         "--ignore-default-filter",
-        // The table of routine operations belongs to `gate`, and relies on Docker's names of containers.
-        "--filterset=test(/^manual::/) - test(/^manual::breakages::.*::/)",
+        // The tests of routine operations belong to `gate`, and rely on Docker's names of containers.
+        "--filterset=test(/^manual::/) - test(/^manual::(breakages::.*|compose_guide)::/)",
     ];
     let mut nextest = end_to_end::nextest(arguments.map(String::from).into());
     nextest.run(steps);

@@ -28,6 +28,10 @@ settings.configure(
 )
 
 
+def health(_request):
+    return HttpResponse(status=204)
+
+
 def session(request):
     request.session["seen"] = True
     return HttpResponse("saved\n")
@@ -46,7 +50,7 @@ def slow(request):
     return prices(request)
 
 
-urlpatterns = [path("session", session), path("prices", prices), path("slow", slow)]
+urlpatterns = [path("health", health), path("session", session), path("prices", prices), path("slow", slow)]
 application = get_wsgi_application()
 
 if __name__ == "__main__":

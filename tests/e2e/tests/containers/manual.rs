@@ -1,6 +1,7 @@
 //! Runs the `docker run` and Compose blocks of the manual as printed, without a clone.
 
 mod breakages;
+mod compose_guide;
 mod page;
 mod placeholders;
 mod reader;
@@ -13,6 +14,9 @@ use crate::images::main_container;
 const GUIDE: &str = "docs/compose.md";
 /// A restart uploads the pending lines at once.
 const SAVED_LOGS: &str = "logs=$(docker ps -q --filter 'name=demo.logs'); docker restart $logs; docker exec $logs /log-sidecar cat";
+/// Counts the containers that run cron. The placeholder's `cron` is `sleep`.
+const RUNNING_CRONS: &str =
+    "for id in $(docker compose ps -q cron); do docker top $id -o pid,comm; done | grep -c sleep";
 
 fn after(page: &str) -> Result<Reader> {
     let reader = Reader::new()?;
@@ -44,6 +48,7 @@ fn check_django(reader: &Reader) -> Result<()> {
 fn django_in_compose() -> Result<()> {
     let reader = after(GUIDE)?;
     check_django(&reader)?;
+    compose_guide::check_metrics_port(&reader)?;
     if reader.uses_podman() {
         // podman-compose stops all services at once.
         return Ok(());
@@ -61,27 +66,24 @@ fn django_in_compose() -> Result<()> {
 
 #[test]
 fn one_of_three_crons_runs() -> Result<()> {
-    const RUNNING: &str = "for id in $(docker compose ps -q cron); do docker top $id -o pid,comm; done | grep -c sleep";
     let reader = Reader::new()?;
     reader.save_files_of(GUIDE)?;
-    reader.run(
-        "sed 's/cron, -f/sleep, 10m/' cron.yml > compose.yml
-         mkdir api; openssl rand -hex 16 > api/token; chmod -R a+rX api; docker compose up -d",
-    )?;
-    reader.wait_for(RUNNING, "1")?;
+    reader.run_without_docker(GUIDE)?;
+    reader.run("docker compose up -d cron")?;
+    reader.wait_for(RUNNING_CRONS, "1")?;
     reader.wait_for("docker compose ps -q cron | wc -l", "3")?;
     reader.run(
         "leader=$(docker compose exec -T elector /leader-elector ctl status | grep -oP 'container \\K[0-9a-f]{12}')
          docker top $leader -o pid,comm | grep sleep && docker stop $leader",
     )?;
-    reader.wait_for(RUNNING, "1")?;
+    reader.wait_for(RUNNING_CRONS, "1")?;
 
-    let counts = reader.run(&format!("docker compose restart -t 0 elector 2>/dev/null; for i in $(seq 10); do {RUNNING} || true; sleep 0.3; done"))?;
+    let counts = reader.run(&format!("docker compose restart -t 0 elector 2>/dev/null; for i in $(seq 10); do {RUNNING_CRONS} || true; sleep 0.3; done"))?;
     ensure!(
         counts.lines().all(|count| count == "0" || count == "1"),
         "{counts}"
     );
-    reader.wait_for(RUNNING, "1")
+    reader.wait_for(RUNNING_CRONS, "1")
 }
 
 #[test]
@@ -93,11 +95,15 @@ fn django_in_plain_docker() -> Result<()> {
 }
 
 #[test]
-fn django_in_a_pod() -> Result<()> {
-    let reader = Reader::new()?;
+fn django_with_fragments() -> Result<()> {
+    let reader = after(GUIDE)?;
     std::os::unix::fs::symlink(e2e::root(), reader.project.join("patterns"))?;
-    reader.save_files_of(GUIDE)?;
     reader.follow("docs/fragments.md")?;
+    reader.wait_for(
+        "docker inspect -f '{{.HostConfig.ReadonlyRootfs}}' $(docker ps -q --filter name=demo) | grep -c true",
+        "5",
+    )?;
+    compose_guide::wait_for_healthy_pod(&reader, 5)?;
     check_django(&reader)
 }
 

@@ -8,6 +8,9 @@ use super::pages::blocks;
 use super::{assert_lifecycle, services_in};
 use crate::{files, images, read};
 
+const GUIDE: &str = "docs/compose.md";
+const FORMS: &str = "compose.md#the-two-forms";
+
 #[test]
 fn blocks_refer_only_to_services_volumes_and_fragments_that_exist() {
     for (page, file) in compose_files() {
@@ -47,6 +50,35 @@ fn services_of_blocks_stop_in_order_and_recover_from_a_lost_network() {
     }
 }
 
+/// Blocks of different forms fail when a reader combines them.
+#[test]
+fn the_paragraph_before_each_block_names_its_form() {
+    for page in pages().iter().filter(|page| *page != GUIDE) {
+        let text = read(page);
+        for block in blocks(page).iter().filter(|block| is_compose(block)) {
+            let is_pod = block.contains("\n  pod:") || block.contains("service:pod");
+            let form = if is_pod { "a pod" } else { "ordinary services" };
+
+            let (before, _) = text
+                .split_once(&format!("\n\n```yaml\n{block}"))
+                .expect(page);
+            let paragraph = before.rsplit("\n\n").next().unwrap_or_default();
+            let link = paragraph
+                .split_once(&format!("[{form}]("))
+                .and_then(|(_, rest)| rest.split_once(')'));
+            assert!(
+                link.is_some_and(|(target, _)| target.ends_with(FORMS)),
+                "{page}: the paragraph before this block needs the link [{form}]({FORMS}):\n{block}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_guide_prints_one_compose_file() {
+    assert_eq!(blocks(GUIDE).iter().filter(|it| is_compose(it)).count(), 1);
+}
+
 #[test]
 fn the_manual_lists_every_fragment() {
     let page = read("docs/fragments.md");
@@ -80,16 +112,23 @@ fn services(file: &Value) -> BTreeMap<String, Value> {
     serde_json::from_value(file["services"].clone()).expect("a map of services")
 }
 
-/// Each Compose block with its page.
-fn compose_files() -> Vec<(String, Value)> {
+fn is_compose(block: &str) -> bool {
+    block.lines().any(|line| line == "services:")
+}
+
+fn pages() -> Vec<String> {
     let mut pages = files();
     pages.retain(|path| path.starts_with("docs/") && path.ends_with(".md"));
     pages.extend(images().iter().map(|it| format!("images/{it}/README.md")));
+    pages
+}
 
+/// Each Compose block with its page.
+fn compose_files() -> Vec<(String, Value)> {
     let mut found = Vec::new();
-    for page in pages {
+    for page in pages() {
         for block in blocks(&page) {
-            if block.lines().any(|line| line == "services:") {
+            if is_compose(&block) {
                 let block = block.replace("!reset ", "");
                 found.push((page.clone(), serde_saphyr::from_str(&block).expect(&page)));
             }

@@ -29,7 +29,7 @@ const METRICS: &str = "metrics /metrics-adapter";
 /// Commands that break something, the service and binary that notice it, and a part of the finding. Nothing is repaired.
 type Breakage = (&'static str, &'static str, &'static str);
 
-const IN_BOTH_FORMS: [Breakage; 8] = [
+const IN_BOTH_PROJECTS: [Breakage; 8] = [
     (
         "docker compose exec -T redis redis-cli config set maxmemory 1",
         PROXY,
@@ -42,12 +42,12 @@ const IN_BOTH_FORMS: [Breakage; 8] = [
         "did you mean timeout?",
     ),
     (
-        "docker compose exec -T app bash -c 'printf %05000d 0 > /dev/tcp/metrics/8125 || printf %05000d 0 > /dev/tcp/127.1/8125'",
+        "docker compose exec -T app bash -c 'printf %05000d 0 > /dev/tcp/127.1/8125'",
         METRICS,
         "above 4096 bytes",
     ),
     (
-        "docker compose exec -T app bash -c 'echo a=1 > /dev/udp/metrics/8125 || echo a=1 > /dev/udp/127.1/8125'",
+        "docker compose exec -T app bash -c 'echo a=1 > /dev/udp/127.1/8125'",
         METRICS,
         "a=1",
     ),
@@ -76,7 +76,7 @@ fn check(reader: &Reader, own: &[Breakage]) -> Result<()> {
             "... ok",
         )?;
     }
-    for (commands, process, finding) in IN_BOTH_FORMS.iter().chain(own) {
+    for (commands, process, finding) in IN_BOTH_PROJECTS.iter().chain(own) {
         reader.run(commands)?;
         let start = Instant::now();
         reader.wait_for(&format!("curl -s -m 3 -o /dev/null localhost:8000/prices || true; ! docker compose exec -T {process} ctl pod"), &format!("...{finding}..."))?;
@@ -90,7 +90,7 @@ fn check(reader: &Reader, own: &[Breakage]) -> Result<()> {
 }
 
 #[test]
-fn of_ordinary_services() -> Result<()> {
+fn of_the_guide() -> Result<()> {
     let reader = after(GUIDE)?;
     check(
         &reader,
@@ -103,11 +103,12 @@ fn of_ordinary_services() -> Result<()> {
 }
 
 #[test]
-fn of_a_pod() -> Result<()> {
+fn of_the_fragments() -> Result<()> {
     const POD: &str = "pod /container-init";
     let reader = Reader::new()?;
     std::os::unix::fs::symlink(e2e::root(), reader.project.join("patterns"))?;
     reader.save_files_of(GUIDE)?;
+    reader.run_without_docker(GUIDE)?;
     reader.follow("docs/fragments.md")?;
     check(
         &reader,

@@ -19,6 +19,7 @@ const DJANGO: &str = r#"
 COPY . /
 ENV PYTHONPATH=/site-packages
 RUN printf '#!/bin/sh\nexec python3 -m gunicorn "$@"\n' > /usr/bin/gunicorn && chmod +x /usr/bin/gunicorn /entrypoint.sh \
+ && printf '#!/bin/sh\nexec sleep 1h\n' > /usr/sbin/cron && chmod +x /usr/sbin/cron \
  && python3 /shop.py check
 ENTRYPOINT ["/entrypoint.sh"]
 CMD ["gunicorn", "--bind", ":8000", "shop"]"#;
