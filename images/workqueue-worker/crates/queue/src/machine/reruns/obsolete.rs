@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::cache::brief_results_of_run;
 use super::known::{IDS_MAX, expired_reduces};
 use crate::machine::Transaction;
-use crate::machine::message::{Published, PublishedQuery, Reply};
+use crate::machine::message::{Published, PublishedFile, PublishedQuery, Reply};
 
 /// Answers a query for published files. The client decides whether to delete the obsolete ones.
 pub(crate) fn published(
@@ -23,13 +23,17 @@ pub(crate) fn published(
     let mut published = transaction.publications().recorded_files(query)?;
     let mut unproven = Vec::new();
     let mut runs = BTreeSet::new();
+    // A stage that is no `reduce` any more may publish the same file for an input.
+    let mut needed = BTreeSet::new();
     for id in &query.ids {
         let Some(root) = transaction.view().item(id)? else {
             continue;
         };
         let family = transaction.view().family_of(id, Some(root.clone()))?;
+        let current = transaction.publications().current_outputs(&family);
+        needed.extend(current.iter().map(path_of));
         if query.current {
-            published.extend(transaction.publications().current_outputs(&family));
+            published.extend(current);
         } else if transaction.layout.stages_to_feed(&root, &family).is_empty() {
             let files = transaction
                 .publications()
@@ -56,6 +60,9 @@ pub(crate) fn published(
                 .publications()
                 .obsolete_of_run(&name, &results, query)?
             {
+                if needed.contains(&path_of(&file)) {
+                    continue;
+                }
                 file.pending |= !has_succeeded;
                 published.push(file);
             }
@@ -65,4 +72,8 @@ pub(crate) fn published(
         published,
         unproven,
     }))
+}
+
+fn path_of(file: &PublishedFile) -> (String, String) {
+    (file.directory.clone(), file.name.clone())
 }

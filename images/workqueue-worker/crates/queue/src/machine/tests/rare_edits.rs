@@ -114,3 +114,15 @@ fn a_former_reduce_keeps_the_result_of_a_later_call_with_other_inputs() {
          check",
     );
 }
+
+#[test]
+fn the_file_of_a_former_reduce_is_not_obsolete_if_an_input_has_published_it() {
+    Player::start(
+        "pipeline r reduce=wait run=sum
+         submit b
+         work 4 failing r
+         pipeline r run=sum
+         submit b
+         check",
+    );
+}
