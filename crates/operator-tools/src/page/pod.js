@@ -52,7 +52,7 @@ function updateProcess(card, { image, subject, level, findings, page }) {
 }
 
 function createFinding() {
-  return element('li', {}, element('div'), element('div', { className: 'note' }));
+  return element('li', {}, element('strong'), element('div'));
 }
 
 function updateFinding(item, { name, cause, remedy }) {

@@ -278,6 +278,16 @@ fn the_status_names_a_failing_server_of_a_pool_that_never_ejects() {
 }
 
 #[test]
+fn the_remedy_has_the_address_of_an_unnamed_server_once() {
+    let [listen, server] = std::array::from_fn(|_| testing::free_address());
+    let config = format!("p: {{listen: '{listen}', redis: true, servers: ['{server}:1']}}");
+    let proxy = Proxy::start(&config, &[]);
+
+    let remedy = format!("check server {server} and the settings of pool p");
+    proxy.wait_for_status(&[&remedy, "Connection refused"]);
+}
+
+#[test]
 fn requests_in_flight_fail_when_their_server_dies() {
     let mut pair = Pair::new(Protocol::Memcache, &[]);
     let proxy = Proxy::start(&pair.config, &["--workers", "1"]);
