@@ -342,8 +342,7 @@ fn writes_follow_a_promotion_if_only_the_application_has_the_password() {
     wait_until("the replica receives writes", || {
         query(replica.port, "EXISTS count") == ":1\r\n"
     });
-    let mut confirmed = 0;
-    let mut write = || confirmed += u32::from(query(port, "INCR count").starts_with(':'));
+    let write = || query(port, "INCR count");
     let mut idle = Client::connect(port);
     assert_eq!(idle.query(&["AUTH", "secret"]), "+OK\r\n");
 
@@ -363,8 +362,19 @@ fn writes_follow_a_promotion_if_only_the_application_has_the_password() {
         query(port, "INFO server").contains(&new_port)
     });
     assert!(idle.is_closed());
-    let stored = query(replica.port, "INCRBY count 0");
-    println!("confirmed:{confirmed} stored{stored}");
+
+    // The number of writes that are lost before the switch depends on timing. No later write may be lost.
+    let keys: Vec<String> = (0..20).map(|number| format!("key-{number}")).collect();
+    for key in &keys {
+        wait_until("the write is confirmed", || {
+            query(port, &format!("SET {key} 1")) == "+OK\r\n"
+        });
+    }
+    assert_eq!(
+        query(replica.port, &format!("EXISTS {}", keys.join(" "))),
+        format!(":{}\r\n", keys.len()),
+        "the new primary lacks writes that were confirmed after the switch"
+    );
 }
 
 #[test]
