@@ -115,7 +115,14 @@ pub fn command<A: ImageArgs>(image: &Image) -> Command {
                 ),
         );
     // The description comes last, because a derived type would replace it with its doc comment.
-    A::Subcommand::augment_subcommands(command).about(image.about)
+    let command = A::Subcommand::augment_subcommands(command).about(image.about);
+    debug_assert!(
+        A::SERVICES
+            .iter()
+            .all(|name| command.get_subcommands().any(|it| it.get_name() == *name)),
+        "each of SERVICES must be the name of a subcommand"
+    );
+    command
 }
 
 /// Reads all layers into a typed configuration.

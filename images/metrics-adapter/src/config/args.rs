@@ -413,7 +413,7 @@ impl ImageArgs for Args {
     type Subcommand = OwnSubcommand;
 
     const HELP: management::help::Outline = super::outline::HELP;
-    const SERVICES: &[&str] = &["statsd", "jmx"];
+    const SERVICES: &[&str] = &["statsd_exporter", "jmx_exporter"];
 }
 
 // === impl StatsdArgs ===

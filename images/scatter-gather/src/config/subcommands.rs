@@ -42,4 +42,5 @@ impl ImageArgs for Args {
     type Subcommand = OwnCommand;
 
     const HELP: help::Outline = super::outline::HELP;
+    const SERVICES: &[&str] = &["run"];
 }
