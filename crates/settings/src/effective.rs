@@ -164,6 +164,14 @@ impl Effective {
         })
     }
 
+    /// The settings that are no defaults, redacted as in [`Effective::to_json`].
+    pub fn explicit_entries(&self) -> impl Iterator<Item = (&str, ConfigEntry)> {
+        self.values
+            .iter()
+            .filter(|(_, value)| value.source != Source::Default)
+            .map(|(name, value)| (name.as_str(), redacted_entry(name, value)))
+    }
+
     pub(crate) fn collect(
         command: &Command,
         matches: &ArgMatches,

@@ -37,7 +37,10 @@ impl ProgramId {
     pub(super) fn of_this_process(image: &str, settings: &Effective) -> Self {
         let mut hasher = DefaultHasher::new();
         image.hash(&mut hasher);
-        settings.to_json().to_string().hash(&mut hasher);
+        settings.file.hash(&mut hasher);
+        for (name, entry) in settings.explicit_entries() {
+            (name, entry.value).hash(&mut hasher);
+        }
         std::os::unix::process::parent_id().hash(&mut hasher);
         // Replicas may share a volume at /tmp.
         rustix::system::uname().nodename().hash(&mut hasher);
