@@ -87,18 +87,7 @@ pub fn reference_page(
     own_flags.retain(|row| !shared_flags.contains(row));
     let text = splice(text, "flags", &table(&FLAG_COLUMNS, own_flags.into_iter()))?;
 
-    let mut own = endpoints_table(endpoints);
-    if let Some(change) = endpoints.iter().rfind(|endpoint| endpoint.method != "GET") {
-        let Endpoint { method, path, .. } = change;
-        let port = image.admin_port;
-        // Writing to a string cannot fail.
-        let _ = write!(
-            own,
-            "\nRequests that change something need the header `X-Mgmt: 1`, which web pages cannot \
-             send: `curl -X {method} -H 'X-Mgmt: 1' http://127.0.0.1:{port}{path}`."
-        );
-    }
-    let text = splice(&text, "endpoints", &own)?;
+    let text = splice(&text, "endpoints", &endpoints_table(endpoints))?;
     let text = splice(&text, "metrics", &metrics_table(metrics))?;
     if text.contains(&format!("<!-- generated:{OFFERED} -->")) {
         splice(&text, OFFERED, &offered(image, command, endpoints, metrics))
