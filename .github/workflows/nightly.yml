@@ -1,4 +1,4 @@
-# Runs the long tests each night, with the binaries that a release ships. To run them locally: cargo xtask soak IMAGE
+# Runs the checks that are too long for each change, or whose result can change without a commit.
 name: nightly
 on:
   schedule:
@@ -59,3 +59,40 @@ jobs:
       - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask kubernetes --require-node
       - name: Let the cache read what root has built
         run: sudo chown -R "$USER" target ~/.cargo
+
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install
+      # The version is not pinned, because an old one may be unable to read new advisories.
+      - run: cargo install --locked cargo-deny
+      - run: cargo deny --workspace check advisories
+
+  fuzz:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install
+      - run: cargo xtask fuzz --seconds 300
+        env:
+          CARGO_PROFILE_DEV_OPT_LEVEL: 1
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: fuzz-results
+          path: target/fuzz/results
+
+  aarch64:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install && rustup target add aarch64-unknown-linux-gnu
+      - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+      - run: cargo build --locked --bins --target aarch64-unknown-linux-gnu
+        env:
+          CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER: aarch64-linux-gnu-gcc
+          CC_aarch64_unknown_linux_gnu: aarch64-linux-gnu-gcc

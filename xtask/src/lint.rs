@@ -34,7 +34,7 @@ pub(crate) fn run(selection: &Selection) -> Result<bool> {
         .args(["--", "-D", "warnings"]);
     doc.args(selection.packages())
         .env("RUSTDOCFLAGS", "-D warnings");
-    // The check for advisories is left out, because it needs a network.
+    // The nightly workflow checks advisories, so that a new one does not fail an unrelated change.
     let mut deny = cargo(&[
         "deny",
         "--log-level=error",

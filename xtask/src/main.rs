@@ -16,6 +16,7 @@ mod docs;
 mod end_to_end;
 mod first_example;
 mod fresh;
+mod fuzz;
 mod gate;
 mod generated;
 mod images;
@@ -90,6 +91,8 @@ enum Task {
     Gate(gate::Args),
     /// Run the long tests that `ci` leaves out, with many seeds and under load.
     Soak(soak::Args),
+    /// Run each fuzz target for a minute. Needs a C++ compiler.
+    Fuzz(fuzz::Args),
     /// Benchmark an image against the tool that it replaces, and write docs/benchmarks.md.
     #[command(disable_help_flag = true)]
     Bench {
@@ -130,6 +133,7 @@ fn main() -> ExitCode {
         Task::Fresh => fresh::run(),
         Task::Gate(args) => gate::run(&args),
         Task::Soak(args) => soak::run(&args),
+        Task::Fuzz(args) => fuzz::run(&args),
         Task::Bench { arguments } => bench(&arguments).map(done),
         Task::NewImage(args) => new_image::run(&args).map(done),
         Task::Docs => docs::run().map(done),
