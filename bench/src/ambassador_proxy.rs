@@ -1,11 +1,14 @@
 //! Compares `ambassador-proxy` with twemproxy, whose program is called nutcracker, and with Envoy and HAProxy.
 //!
-//! In reading order: `servers` starts the servers and the proxies in front of them, and `workload`
-//! has the requests with their exact replies. The groups of measurements are `requests` (CPU time
-//! and throughput), `cluster`, `tls`, `passthrough`, `memory` and `idle`. `soak` runs on its own.
+//! In reading order: `servers` and `envoy` start the servers and the proxies in front of them, and
+//! `workload` has the requests with their exact replies. The groups of measurements are `requests`
+//! (CPU time and throughput), `latency`, `cluster`, `tls`, `passthrough`, `memory` and `idle`. `soak`
+//! runs on its own.
 
 mod cluster;
+mod envoy;
 mod idle;
+mod latency;
 mod memory;
 mod passthrough;
 mod requests;
@@ -25,14 +28,16 @@ pub(crate) const IMAGE: Image = Image {
         ("haproxy", "-v"),
         ("openssl", ""),
     ],
-    packages: &[cluster::ENVOY_PACKAGE],
+    packages: &[envoy::PACKAGE],
     pinned: true,
     ordinary: "CPU time per request: GET without pipelining",
     method: "Each proxy has one thread on a dedicated core, in front of two servers unless stated \
              otherwise. The load comes from 50 clients on loopback, which check every reply. \
+             Added latency is relative to a direct connection, with one server. \
              Debian packages twemproxy as nutcracker.",
     groups: &[
         ("requests", requests::run),
+        ("latency", latency::run),
         ("cluster", cluster::run),
         ("tls", cluster::run_with_tls),
         ("passthrough", passthrough::run),

@@ -13,6 +13,8 @@ pub(crate) struct Case {
     pub(crate) unit: &'static str,
     pub(crate) lower_is_better: bool,
     pub(crate) goals: Vec<Goal>,
+    /// If set, the short page shows the case whatever its ratio is, under this name.
+    pub(crate) featured_as: Option<&'static str>,
 }
 
 /// A value that the project wants to reach.
@@ -45,6 +47,7 @@ impl Case {
             unit,
             lower_is_better: true,
             goals: Vec::new(),
+            featured_as: None,
         }
     }
 
@@ -54,6 +57,12 @@ impl Case {
             lower_is_better: false,
             ..Self::cost(label, unit)
         }
+    }
+
+    /// Puts the case on the short page, if it has a peer.
+    pub(crate) fn featured_as(mut self, name: &'static str) -> Self {
+        self.featured_as = Some(name);
+        self
     }
 
     /// Adds a goal for the image's figure.

@@ -14,7 +14,8 @@ pub(crate) struct Headline<'a> {
 
 /// Returns the first comparison with the label `ordinary`, and then those with the highest and the
 /// lowest advantage. A tie is never the best case beside a clear win, but may be the worst one. A
-/// comparison with two roles is returned once. Each chosen case comes with all its peers.
+/// comparison with two roles is returned once. Each chosen case comes with all its peers. The
+/// remaining featured cases follow.
 pub(crate) fn choose<'a>(all: &'a [Comparison], ordinary: &str) -> Result<Vec<Headline<'a>>> {
     let first = all
         .iter()
@@ -46,6 +47,21 @@ pub(crate) fn choose<'a>(all: &'a [Comparison], ordinary: &str) -> Result<Vec<He
                 .collect();
             headlines.push(Headline {
                 role: names.join(" and "),
+                comparison,
+            });
+        }
+    }
+
+    let ranked_count = headlines.len();
+    for comparison in all {
+        let has_case = |shown: &Headline<'_>| shown.comparison.has_case_of(comparison);
+        if let Some(name) = comparison.case.featured_as
+            && !headlines[..ranked_count].iter().any(has_case)
+        {
+            let is_further_peer = headlines.last().is_some_and(has_case);
+            let role = if is_further_peer { "" } else { name };
+            headlines.push(Headline {
+                role: role.to_owned(),
                 comparison,
             });
         }
@@ -120,6 +136,24 @@ mod tests {
             chosen(&all),
             ["ordinary and best: get", ": get", "worst: get"]
         );
+    }
+
+    #[test]
+    fn featured_case_is_shown_once_whatever_its_ratio() {
+        let featured = |label| Case::cost(label, "ms").featured_as("latency");
+        let all = [
+            cost("get", &[1.0], &[8.0]),
+            compare(featured("median"), &[2.0], &[2.0]),
+            compare(featured("median"), &[2.0], &[3.0]),
+            compare(featured("tail"), &[9.0], &[3.0]),
+        ];
+        let expected = [
+            "ordinary and best: get",
+            "worst: tail",
+            "latency: median",
+            ": median",
+        ];
+        assert_eq!(chosen(&all), expected);
     }
 
     #[test]

@@ -7,10 +7,10 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use crate::comparison::Case;
-use crate::exporters::Exporters;
 use crate::figures::{Subject, measure_in_turn};
 use crate::machine::{self, Layout};
 use crate::report::Report;
+use crate::supplied::SuppliedPeers;
 use crate::usage::megabytes;
 use crate::{Options, load, root};
 
@@ -66,7 +66,7 @@ pub(crate) struct Bench {
     /// in memory.
     dir: TempDir,
     pub(crate) open_files: u64,
-    pub(crate) exporters: Exporters,
+    pub(crate) supplied: SuppliedPeers,
 }
 
 // === impl Image ===
@@ -157,7 +157,7 @@ impl Image {
             programs,
             dir,
             open_files: machine::raise_open_files(OPEN_FILES),
-            exporters: options.exporters.clone(),
+            supplied: options.supplied.clone(),
         })
     }
 

@@ -1,16 +1,17 @@
 //! The load generator: one thread with many connections. Every reply is checked.
 //!
-//! The loop is closed: each connection sends a batch, waits for its replies and sends the next
-//! batch.
+//! In a closed loop, each connection sends a batch, waits for its replies and sends the next
+//! batch. In an open loop, batches are sent on a schedule, so a stall delays all that are due in it.
 
+use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
+use rustix::event::{PollFd, PollFlags, Timespec};
 
 /// A run fails if no reply arrives for this long.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
@@ -55,9 +56,9 @@ struct Connection<'b, B> {
     batches: &'b [B],
     /// Index of the next batch to send.
     next: usize,
-    /// The batch that waits for replies: its index, and when it was sent.
-    pending: Option<(usize, Instant)>,
-    /// Accepted bytes of the replies to the pending batch.
+    /// The batches that wait for replies, oldest first: the index of each, and when it was sent.
+    pending: VecDeque<(usize, Instant)>,
+    /// Accepted bytes of the replies to the oldest pending batch.
     accepted: usize,
     /// Received bytes of an incomplete reply.
     incomplete: Vec<u8>,
@@ -119,6 +120,49 @@ pub(crate) fn closed<B: Batch>(
     }
 }
 
+/// Runs an open loop, in which the connections take turns to send a batch after each `interval`.
+/// Returns the time from sending to the last reply for each batch after the warm-up.
+pub(crate) fn open<B: Batch>(
+    port: u16,
+    batches: &[&[B]],
+    window: Window,
+    interval: Duration,
+) -> Result<Vec<Duration>> {
+    let mut connections = Connections::open(port, batches)?;
+    let mut due = Instant::now();
+    let begin = due + window.warm;
+    let end = begin + window.measured;
+    let mut latencies = Vec::new();
+    let mut sent = 0;
+    let mut completed = 0;
+    while due < end || completed < sent {
+        if due < end && due <= Instant::now() {
+            connections.all[sent % batches.len()].send()?;
+            sent += 1;
+            due += interval;
+        }
+
+        if due < end {
+            connections.wait_until(due)?;
+        } else {
+            connections.wait(STALLED_AFTER)?;
+            ensure!(
+                !connections.ready.is_empty(),
+                "the program at port {port} has sent no reply for {STALLED_AFTER:?}"
+            );
+        }
+        connections.receive(|_, sent_at, _| {
+            completed += 1;
+            if sent_at >= begin {
+                latencies.push(sent_at.elapsed());
+            }
+            Ok(())
+        })?;
+    }
+
+    Ok(latencies)
+}
+
 // === impl Outcome ===
 
 impl Outcome {
@@ -162,7 +206,7 @@ impl<'b, B: Batch> Connections<'b, B> {
                 stream,
                 batches: own,
                 next,
-                pending: None,
+                pending: VecDeque::new(),
                 accepted: 0,
                 incomplete: Vec::new(),
             });
@@ -174,6 +218,16 @@ impl<'b, B: Batch> Connections<'b, B> {
             chunk: vec![0; CHUNK],
             ready: Vec::new(),
         })
+    }
+
+    /// Waits for replies until a precise time. The timeout of epoll has only whole milliseconds.
+    fn wait_until(&mut self, deadline: Instant) -> Result<()> {
+        let limit = Timespec::try_from(deadline.saturating_duration_since(Instant::now()))?;
+        let mut descriptors = [PollFd::new(&self.poll, PollFlags::IN)];
+        match rustix::event::poll(&mut descriptors, Some(&limit)) {
+            Ok(_) | Err(rustix::io::Errno::INTR) => self.wait(Duration::ZERO),
+            Err(error) => Err(error).context("cannot wait for replies with poll"),
+        }
     }
 
     fn wait(&mut self, limit: Duration) -> Result<()> {
@@ -217,7 +271,7 @@ impl<'b, B: Batch> Connections<'b, B> {
                 bytes = &joined;
             }
             while !bytes.is_empty() {
-                let Some((batch, sent_at)) = connection.pending else {
+                let Some(&(batch, sent_at)) = connection.pending.front() else {
                     bail!(
                         "the program under test has sent a reply without a request: {}",
                         quote(bytes)
@@ -228,7 +282,7 @@ impl<'b, B: Batch> Connections<'b, B> {
                 connection.accepted += length;
                 if let Some(requests) = done {
                     connection.accepted = 0;
-                    connection.pending = None;
+                    connection.pending.pop_front();
                     on_complete(connection, sent_at, requests)?;
                 } else if length == 0 {
                     connection.incomplete.extend_from_slice(bytes);
@@ -248,7 +302,7 @@ impl<B: Batch> Connection<'_, B> {
     fn send(&mut self) -> Result<()> {
         let batch = self.next;
         self.next = (batch + 1) % self.batches.len();
-        self.pending = Some((batch, Instant::now()));
+        self.pending.push_back((batch, Instant::now()));
         // A batch has only some kilobytes, and the server reads all the time, so the socket's
         // buffer has room for the whole batch.
         self.stream
@@ -260,4 +314,48 @@ impl<B: Batch> Connection<'_, B> {
 /// Quotes the first 200 bytes of a reply for an error message.
 pub(crate) fn quote(bytes: &[u8]) -> String {
     format!("\"{}\"", bytes[..bytes.len().min(200)].escape_ascii())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    struct Ping;
+
+    impl Batch for Ping {
+        fn requests(&self) -> &[u8] {
+            b"?"
+        }
+
+        fn check(&self, _: usize, bytes: &[u8]) -> Result<(usize, Option<u64>)> {
+            ensure!(bytes[0] == b'!', "wrong reply");
+            Ok((1, Some(1)))
+        }
+    }
+
+    /// Sends four requests to a server that replies only when it has all of them.
+    fn open_loop(replies: &'static [u8]) -> Result<Vec<Duration>> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let port = listener.local_addr()?.port();
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept()?;
+            stream.read_exact(&mut [0; 4])?;
+            stream.write_all(replies)
+        });
+        let interval = Duration::from_millis(1);
+        let window = Window {
+            warm: Duration::ZERO,
+            measured: 4 * interval,
+        };
+        open(port, &[&[Ping]], window, interval)
+    }
+
+    #[test]
+    fn open_loop_sends_during_a_stall_and_checks_every_reply() {
+        assert_eq!(open_loop(b"!!!!").unwrap().len(), 4);
+        assert_eq!(open_loop(b"!!!x").unwrap_err().to_string(), "wrong reply");
+        assert!(open_loop(b"!!!").is_err());
+    }
 }

@@ -1,16 +1,19 @@
-//! Compares `log-sidecar` with rsyslog, which also reads log files and writes them elsewhere.
+//! Compares `log-sidecar` with rsyslog and Fluent Bit, which also read log files and upload them.
 //!
-//! In reading order: `saver` has logs, log-sidecar and a store for them, and `rsyslog` runs the peer.
-//! The groups of measurements are `saving` (one large log), `many_files` (a drain of 1,000 and of
-//! 10,000 files), `memory` (following 10,100 files) and `old_archive` (a start beside two million
-//! objects).
+//! In reading order: `saver` has logs, log-sidecar and a store for them, `rclone` is a client of that
+//! store, and `rsyslog` and `fluent_bit` run the peers. The groups of measurements are `saving` (one
+//! large log), `steady` (a growing log), `many_files` (a drain of 1,000 and of 10,000 files), `memory`
+//! (following 10,100 files) and `old_archive` (a start beside two million objects).
 
+mod fluent_bit;
 mod many_files;
 mod memory;
 mod old_archive;
+mod rclone;
 mod rsyslog;
 mod saver;
 mod saving;
+mod steady;
 
 use crate::Image;
 
@@ -27,11 +30,13 @@ pub(crate) const IMAGE: Image = Image {
     packages: &[testing::seaweed::PACKAGE],
     pinned: true,
     ordinary: "CPU time to compress and upload logs, per GB",
-    method: "Each program compresses a web server's log of 400 MB with zstd, and uploads it to the \
-             same S3 store on loopback, on one core. rsyslog pipes its lines through `zstd -1` and \
-             `rclone rcat` with `omprog`, and all these processes count.",
+    method: "Each program compresses a web server's log with zstd, and uploads it to the same S3 \
+             store on loopback, on one core. The log is a backlog of 400 MB unless the case names a \
+             rate. rsyslog pipes its lines through `zstd -1` and `rclone rcat` with `omprog`, and \
+             all these processes count.",
     groups: &[
         ("saving", saving::run),
+        ("steady", steady::run),
         ("many-files", many_files::run),
         ("memory", memory::run),
         ("old-archive", old_archive::run),

@@ -6,7 +6,7 @@
 //!
 //! - For measuring: `machine` assigns cores, `child` starts programs that never outlive the run,
 //!   `usage` reads CPU time and memory from /proc, `load` and `http` generate load, and `figures`
-//!   collects the values of all rounds. `exporters` has the peers that the user supplies.
+//!   collects the values of all rounds. `supplied` has the peers that the user supplies.
 //! - For the results: `report` has everything that was measured, and `headline` chooses the
 //!   ordinary, the best and the worst `comparison`. `page` and `plot` format these three,
 //!   `front_page` puts the ordinary one into the README, `table` formats tables, `origin` says
@@ -24,7 +24,6 @@ mod child;
 mod comparison;
 mod container_init;
 mod documents;
-mod exporters;
 mod figures;
 mod front_page;
 mod headline;
@@ -40,6 +39,7 @@ mod page;
 mod plot;
 mod report;
 mod scatter_gather;
+mod supplied;
 mod table;
 mod usage;
 mod workqueue_worker;
@@ -52,11 +52,11 @@ use clap::Parser;
 use e2e::root;
 
 use documents::Documents;
-use exporters::Exporters;
 use image::{Bench, Image, Program};
 use machine::Layout;
 use origin::Origin;
 use report::Report;
+use supplied::SuppliedPeers;
 
 /// The benchmarks of all images, in the order of the page.
 const IMAGES: [&Image; 7] = [
@@ -109,7 +109,7 @@ struct Options {
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
     #[command(flatten)]
-    exporters: Exporters,
+    supplied: SuppliedPeers,
 }
 
 fn main() -> Result<()> {
@@ -122,7 +122,7 @@ fn main() -> Result<()> {
         image.check(&options)?;
     }
 
-    let origin = Origin::read(&images, &options.exporters);
+    let origin = Origin::read(&images, &options.supplied);
     let documents = options.output_dir().map(Documents::new);
     if let Some(documents) = &documents
         && options.image.is_none()

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::exporters::Exporters;
+use crate::supplied::SuppliedPeers;
 use crate::{Image, machine, root};
 
 /// The files from which the images and the benchmarks are built, as pathspecs of git.
@@ -30,7 +30,7 @@ pub(crate) struct Origin {
 
 impl Origin {
     /// Describes a run of these images that starts at this moment.
-    pub(crate) fn read(images: &[&Image], exporters: &Exporters) -> Self {
+    pub(crate) fn read(images: &[&Image], supplied: &SuppliedPeers) -> Self {
         let mut versions = Vec::new();
         for image in images {
             for (program, flag) in image.programs.iter().filter(|(_, flag)| !flag.is_empty()) {
@@ -41,16 +41,19 @@ impl Origin {
                 versions.push(package.replace("==", " "));
             }
         }
-        if let Some(path) = &exporters.statsd_exporter {
+        if let Some(path) = &supplied.statsd_exporter {
             versions.push(format!(
                 "statsd_exporter {}",
                 printed_version(path, "--version")
             ));
         }
-        if let Some(jar) = &exporters.jmx_agent {
+        if let Some(jar) = &supplied.jmx_agent {
             let name = jar.file_name().unwrap_or_default().to_string_lossy();
             let version = version_in(&name).unwrap_or(UNKNOWN_VERSION);
             versions.push(format!("jmx_exporter {version}"));
+        }
+        if let Some(path) = &supplied.fluent_bit {
+            versions.push(format!("fluent-bit {}", printed_version(path, "--version")));
         }
         versions.sort();
         versions.dedup();

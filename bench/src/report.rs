@@ -75,10 +75,10 @@ impl Report {
         self.notes.push(text.into());
     }
 
-    /// Records that a peer was not measured, because `flag` was not given. `earlier_ratios` are
-    /// quoted in its place.
-    pub(crate) fn skip(&mut self, peer: &str, flag: &str, earlier_ratios: &str) {
-        self.skipped += &format!("**{peer} was skipped:** it needs `{flag}`. {earlier_ratios}\n\n");
+    /// Records that a peer was not measured, because `flag` was not given. `remark` follows, and may
+    /// quote earlier ratios.
+    pub(crate) fn skip(&mut self, peer: &str, flag: &str, remark: &str) {
+        self.skipped += &format!("**{peer} was skipped:** it needs `{flag}`. {remark}\n\n");
     }
 
     /// The paragraphs on skipped peers.

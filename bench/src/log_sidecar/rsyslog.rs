@@ -8,8 +8,9 @@ use anyhow::{Context, Result, ensure};
 use processes::Stat;
 use testing::{Child, Signal, process_tree};
 
+use super::rclone;
 use super::saver::Cost;
-use crate::machine::{find, pause};
+use crate::machine::pause;
 use crate::usage::Memory;
 use crate::{Bench, Program, child, until, usage, write_file};
 
@@ -31,20 +32,12 @@ pub(super) fn save(
 ) -> Result<Cost> {
     let dir = bench.new_dir()?;
     let home = dir.path().display();
-    // Without an environment, rclone cannot pick up the user's proxy or AWS settings.
-    let rclone = format!(
-        "env -i HOME={home} {} --config rclone.conf",
-        find("rclone")?.display()
-    );
+    let rclone = rclone::configure(dir.path(), store_port)?;
     // rsyslog writes each line separately. Without `chrt --batch`, `zstd` would preempt it for most
     // of them, which doubles the CPU time.
     let zstd = "chrt --batch 0 zstd -1 --single-thread";
     let script = format!("cd {home} && {zstd} | {rclone} rcat {OBJECT} && : >uploaded\n");
     write_file(&dir.path().join("upload.sh"), script)?;
-    write_file(
-        &dir.path().join("rclone.conf"),
-        rclone_configuration(store_port),
-    )?;
     write_file(
         &dir.path().join("rsyslog.conf"),
         configuration(dir.path(), log),
@@ -76,19 +69,6 @@ input(type="imfile" file="{log}" tag="web" ruleset="save")
         dir = dir.display(),
         log = log.display(),
         timeout_ms = DONE_WITHIN.as_millis()
-    )
-}
-
-fn rclone_configuration(store_port: u16) -> String {
-    format!(
-        "[store]
-type = s3
-provider = SeaweedFS
-endpoint = http://127.0.0.1:{store_port}
-access_key_id = any
-secret_access_key = any
-no_check_bucket = true
-"
     )
 }
 

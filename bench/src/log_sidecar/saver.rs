@@ -87,6 +87,34 @@ pub(super) fn write_log(path: &Path, bytes: usize) -> Result<u64> {
     Ok(written as u64)
 }
 
+// === impl Cost ===
+
+impl Cost {
+    /// Waits until a process exits successfully, and returns the cost of its whole life.
+    pub(super) fn at_exit(child: &mut Child, start: Instant) -> Result<Self> {
+        let cpu_before = usage::cpu_of_ended()?;
+        let mut peak_memory = Memory::default();
+        until("the process to exit", DRAINED_WITHIN, || {
+            // The kernel discards the peak when the process exits, so it is read until then.
+            peak_memory = peak_memory.max(Memory::peak_of(child.pid()).unwrap_or_default());
+            Ok((!child.is_running()).then_some(()))
+        })?;
+        let elapsed = start.elapsed();
+
+        let status = child.end();
+        ensure!(
+            status.success(),
+            "the process failed with {status}; its log ends: {}",
+            child::log_tail(child)
+        );
+        Ok(Self {
+            cpu: usage::cpu_of_ended()? - cpu_before,
+            elapsed,
+            peak_memory,
+        })
+    }
+}
+
 // === impl Saver ===
 
 impl<'b> Saver<'b> {
@@ -143,6 +171,13 @@ impl<'b> Saver<'b> {
         self.dir.path().join("logs")
     }
 
+    /// Adds an existing file to the logs.
+    pub(super) fn link(&self, log: &Path) -> Result<()> {
+        let link = self.logs().join("access.log");
+        fs::hard_link(log, &link)
+            .with_context(|| format!("cannot link {} to {}", link.display(), log.display()))
+    }
+
     pub(super) fn remove_journal(&self) -> Result<()> {
         fs::remove_dir_all(self.dir.path().join("state")).context("cannot remove the journal")
     }
@@ -159,28 +194,17 @@ impl<'b> Saver<'b> {
     pub(super) fn drain(&self) -> Result<Cost> {
         let words = format!("drain --grace {}s", DRAINED_WITHIN.as_secs());
         let start = Instant::now();
-        let cpu_before = usage::cpu_of_ended()?;
-        let mut child = Child::start(self.command(&words));
+        Cost::at_exit(&mut Child::start(self.command(&words)), start)
+            .context("`log-sidecar drain` failed")
+    }
 
-        let mut peak_memory = Memory::default();
-        until("`log-sidecar drain` to exit", DRAINED_WITHIN, || {
-            // The kernel discards the peak when the process exits, so it is read until then.
-            peak_memory = peak_memory.max(Memory::peak_of(child.pid()).unwrap_or_default());
-            Ok((!child.is_running()).then_some(()))
-        })?;
-        let elapsed = start.elapsed();
-
-        let status = child.end();
-        ensure!(
-            status.success(),
-            "`log-sidecar drain` failed with {status}; its log ends: {}",
-            child::log_tail(&child)
-        );
-        Ok(Cost {
-            cpu: usage::cpu_of_ended()? - cpu_before,
-            elapsed,
-            peak_memory,
-        })
+    /// Checks that the store has exactly the content of a log.
+    pub(super) fn compare(&self, log: &Path) -> Result<()> {
+        let saved = self.dir.path().join("saved");
+        child::run(self.command("cat").stdout(File::create(&saved)?))?;
+        child::run(Command::new("cmp").arg(saved).arg(log))
+            .context("the lines that log-sidecar uploaded differ from the log")?;
+        Ok(())
     }
 
     /// Checks that the store has exactly this many bytes of logs, without holes.

@@ -1,6 +1,5 @@
 //! Measures the CPU time, the elapsed time and the memory for saving one large log.
 
-use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -8,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::saver::{Cost, Saver, start_store, write_log};
-use super::{IMAGE, rsyslog};
+use super::{IMAGE, fluent_bit, rsyslog};
 use crate::comparison::Case;
 use crate::figures::measure_in_turn;
 use crate::{Bench, Program, Report, child, usage};
@@ -18,7 +17,7 @@ const LOG: usize = 400_000_000;
 /// Number of rounds for each program.
 const ROUNDS: usize = 5;
 
-/// Measures both programs with the same log.
+/// Measures all programs with the same log.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let log = bench.dir().join("access.log");
     let bytes = write_log(&log, bench.scaled(LOG))
@@ -27,14 +26,31 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(
         "The log has nginx's combined format, and is in the page cache. The store is SeaweedFS. \
          log-sidecar runs `drain`. rsyslog uploads a single object. To save CPU time, it has no \
-         queue, and `zstd` runs under `chrt --batch`. Both uploads are verified.",
+         queue, and `zstd` runs under `chrt --batch`. All uploads are compared with the log.",
     );
+
+    let mut programs = bench.both();
+    if let Some(program) = fluent_bit::program(bench) {
+        programs.push(program);
+        report.note(
+            "Fluent Bit polls the log (`inotify_watcher false`), keeps its offset in a database, and \
+             uploads the plain lines after 64 MB or one minute.",
+        );
+    } else if !bench.has_older_binary() {
+        report.skip(
+            fluent_bit::NAME,
+            "--fluent-bit PATH",
+            "The growing log has no other peer.",
+        );
+    }
 
     let gigabytes = bytes as f64 / 1e9;
     let rounds = bench.scaled(ROUNDS);
-    let results = measure_in_turn(rounds, &mut bench.both(), |program, _, figures| {
+    let results = measure_in_turn(rounds, &mut programs, |program, _, figures| {
         let cost = if program.is_image {
             save_with_log_sidecar(bench, program, &log, port, bytes)?
+        } else if program.name == fluent_bit::NAME {
+            fluent_bit::save(bench, program, &log, port)?
         } else {
             rsyslog::save(bench, program, &log, port, bytes)?
         };
@@ -81,12 +97,11 @@ fn save_with_log_sidecar(
     bytes: u64,
 ) -> Result<Cost> {
     let saver = Saver::to_s3(bench, program, store_port)?;
-    let link = saver.logs().join("access.log");
-    fs::hard_link(log, &link)
-        .with_context(|| format!("cannot link {} to {}", link.display(), log.display()))?;
+    saver.link(log)?;
 
     let cost = saver.drain()?;
     saver.verify(bytes)?;
+    saver.compare(log)?;
     saver.prune()?;
     Ok(cost)
 }

@@ -44,7 +44,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     ));
 
     let mut exporters = bench.images();
-    if let Some(jar) = &bench.exporters.jmx_agent {
+    if let Some(jar) = &bench.supplied.jmx_agent {
         exporters.push(Program {
             name: AGENT,
             path: jar.clone(),

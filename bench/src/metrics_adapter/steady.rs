@@ -90,7 +90,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     );
 
     let mut programs = bench.images();
-    if let Some(path) = &bench.exporters.statsd_exporter {
+    if let Some(path) = &bench.supplied.statsd_exporter {
         programs.push(Program {
             name: EXPORTER,
             path: path.clone(),

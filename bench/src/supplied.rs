@@ -3,9 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The two tools that metrics-adapter replaces. One without a path is skipped.
+/// The peers that the user supplies. A peer without a path is skipped.
 #[derive(clap::Args, Clone, Default)]
-pub(crate) struct Exporters {
+pub(crate) struct SuppliedPeers {
     /// Binary of `statsd_exporter`, to compare with metrics-adapter [default: skip it].
     #[arg(long, value_name = "PATH", value_parser = file, conflicts_with = "against")]
     pub(crate) statsd_exporter: Option<PathBuf>,
@@ -13,6 +13,9 @@ pub(crate) struct Exporters {
     /// file name [default: skip it].
     #[arg(long, value_name = "JAR", value_parser = file, conflicts_with = "against")]
     pub(crate) jmx_agent: Option<PathBuf>,
+    /// Binary of Fluent Bit, to compare with log-sidecar [default: skip it].
+    #[arg(long, value_name = "PATH", value_parser = file, conflicts_with = "against")]
+    pub(crate) fluent_bit: Option<PathBuf>,
 }
 
 /// The absolute path of an existing file. Programs are started in another directory.
