@@ -1,19 +1,36 @@
-//! A range of a file in memory. Its pieces are shared, so an upload needs no copy of it.
+//! A range of a file in memory. Its pieces are shared, so an upload needs no copy of it. The pieces of a
+//! slowly growing file are compressed, because they wait long for their upload and are rarely read.
 
 use std::io;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 /// Largest piece. A single growing allocation would need twice its size for a moment.
 const CHUNK_BYTES: u64 = 256 * 1024;
+/// Sizes of the additions that are compressed. A smaller one would save little memory. A larger one belongs to a
+/// backlog or a busy log, for which CPU time matters more.
+const COMPRESSED_ADDITION_BYTES: RangeInclusive<u64> = 16 * 1024..=2 * CHUNK_BYTES;
 
 /// The bytes of a file between two offsets.
 #[derive(Clone, Debug)]
 pub struct Chunks {
     pub(crate) start: u64,
     pub(crate) end: u64,
-    chunks: Vec<Bytes>,
+    chunks: Vec<Chunk>,
 }
+
+#[derive(Clone, Debug)]
+enum Chunk {
+    Plain(Bytes),
+    Compressed {
+        frame: Arc<[u8]>,
+        plain_length: usize,
+    },
+}
+
+// === impl Chunks ===
 
 impl Chunks {
     /// Reads a range with `read_at`. Returns `None` unless all of it can be read.
@@ -29,27 +46,29 @@ impl Chunks {
             read_at(&mut chunk, offset)
                 .ok()
                 .filter(|it| *it == chunk.len())?;
-            chunks.push(chunk.into());
+            chunks.push(Chunk::Plain(chunk.into()));
         }
         Some(Self { start, end, chunks })
     }
 
     /// Adds the range that follows this one.
-    pub(crate) fn append(&mut self, next: Self) {
+    pub(crate) fn append(&mut self, mut next: Self) {
+        if COMPRESSED_ADDITION_BYTES.contains(&(next.end - next.start)) {
+            next.chunks.iter_mut().for_each(Chunk::compress);
+        }
         self.end = next.end;
         self.chunks.extend(next.chunks);
     }
 
     /// The bytes between two offsets, as far as they are in this range.
-    pub(crate) fn slices(&self, from: u64, to: u64) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn slices(&self, from: u64, to: u64) -> impl Iterator<Item = Bytes> {
         let mut next_start = self.start;
         self.chunks.iter().filter_map(move |chunk| {
             let start = next_start;
             next_start += chunk.len() as u64;
             let index = |offset: u64| (offset.clamp(start, next_start) - start) as usize;
-            chunk
-                .get(index(from)..index(to))
-                .filter(|it| !it.is_empty())
+            let range = index(from)..index(to);
+            (!range.is_empty()).then(|| chunk.plain().slice(range))
         })
     }
 
@@ -58,7 +77,7 @@ impl Chunks {
         let mut length = 0;
         if offset >= self.start {
             for slice in self.slices(offset, offset + buffer.len() as u64) {
-                buffer[length..][..slice.len()].copy_from_slice(slice);
+                buffer[length..][..slice.len()].copy_from_slice(&slice);
                 length += slice.len();
             }
         }
@@ -70,10 +89,115 @@ impl Chunks {
         self.chunks.retain_mut(|chunk| {
             let dropped = (offset - self.start).min(chunk.len() as u64);
             self.start += dropped;
-            if dropped > 0 {
-                *chunk = Bytes::copy_from_slice(&chunk[dropped as usize..]);
+            let is_kept = dropped < chunk.len() as u64;
+            if is_kept && dropped > 0 {
+                *chunk = Chunk::Plain(Bytes::copy_from_slice(&chunk.plain()[dropped as usize..]));
             }
-            !chunk.is_empty()
+            is_kept
         });
+    }
+}
+
+// === impl Chunk ===
+
+impl Chunk {
+    /// The length without compression.
+    fn len(&self) -> usize {
+        match self {
+            Self::Plain(bytes) => bytes.len(),
+            Self::Compressed { plain_length, .. } => *plain_length,
+        }
+    }
+
+    /// Compresses the bytes, unless that fails or saves nothing.
+    fn compress(&mut self) {
+        if let Self::Plain(bytes) = self
+            && let Ok(frame) = zstd::bulk::compress(bytes, 1)
+            && frame.len() < bytes.len()
+        {
+            *self = Self::Compressed {
+                frame: frame.into(),
+                plain_length: bytes.len(),
+            };
+        }
+    }
+
+    fn plain(&self) -> Bytes {
+        match self {
+            Self::Plain(bytes) => bytes.clone(),
+            Self::Compressed {
+                frame,
+                plain_length,
+            } => zstd::bulk::decompress(frame, *plain_length)
+                .expect("this process has compressed the frame")
+                .into(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use testing::Rng;
+
+    use super::*;
+
+    /// Reads a text as a file that grows by `step` bytes at a time.
+    fn grown(text: &[u8], step: usize) -> Chunks {
+        let read_at = |buffer: &mut [u8], offset: u64| {
+            buffer.copy_from_slice(&text[offset as usize..][..buffer.len()]);
+            Ok(buffer.len())
+        };
+        let mut chunks = Chunks::read(0, 0, read_at).unwrap();
+        for addition in text.chunks(step) {
+            let end = chunks.end + addition.len() as u64;
+            chunks.append(Chunks::read(chunks.end, end, read_at).unwrap());
+        }
+        chunks
+    }
+
+    fn lines() -> Vec<u8> {
+        (0..20_000)
+            .flat_map(|number| {
+                format!("request {number} was served without an error\n").into_bytes()
+            })
+            .collect()
+    }
+
+    fn allocated_bytes(chunks: &Chunks) -> usize {
+        let sizes = chunks.chunks.iter().map(|chunk| match chunk {
+            Chunk::Plain(bytes) => bytes.len(),
+            Chunk::Compressed { frame, .. } => frame.len(),
+        });
+        sizes.sum()
+    }
+
+    #[test]
+    fn a_slowly_growing_log_is_compressed_and_a_backlog_is_not() {
+        let text = lines();
+        assert!(allocated_bytes(&grown(&text, 200_000)) < text.len() / 4);
+        assert_eq!(allocated_bytes(&grown(&text, text.len())), text.len());
+    }
+
+    #[test]
+    fn every_range_reads_as_it_was_written() {
+        let mut rng = Rng::from_environment();
+        let mut text = lines();
+        // These bytes cannot be compressed.
+        text[400_000..500_000].fill_with(|| rng.draw() as u8);
+
+        for step in [1_000, 20_000, 300_000, 600_000] {
+            let mut chunks = grown(&text, step);
+            for start in [0, 1, step - 1, step, step + 1, text.len()] {
+                chunks.drop_before(start as u64);
+                let rest: Vec<Bytes> = chunks.slices(0, u64::MAX).collect();
+                assert!(rest.concat() == text[start..], "{step}, {start}");
+
+                let from = start + rng.below(text.len() - start + 1);
+                let mut buffer = vec![0; rng.below(2 * step)];
+                let to = text.len().min(from + buffer.len());
+                let length = chunks.read_at(&mut buffer, from as u64);
+                assert!(buffer[..length] == text[from..to], "{step}, {from}..{to}");
+            }
+        }
     }
 }

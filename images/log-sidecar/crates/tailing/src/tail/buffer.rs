@@ -13,7 +13,8 @@ use super::{Now, Tail};
 use crate::disk::Disk;
 use crate::disk::chunks::Chunks;
 
-/// Size of the buffer. Half of it is for a minute of lines at 100 KB/s, and the rest for uploads in progress.
+/// Size of the buffer, counted without compression. Half of it is for a minute of lines at 100 KB/s, and the rest for
+/// uploads in progress.
 pub(super) const BUFFER_BYTES: u64 = 16 * 1024 * 1024;
 /// Maximum number of saved bytes of a log that stay in the buffer, to recognise a copy that lacks the last lines.
 pub(super) const SAVED_BYTES_MAX: u64 = BUFFER_BYTES / 4;

@@ -30,7 +30,7 @@ impl Recent {
     pub(super) fn content_at(&self, end: u64) -> Option<Prefix> {
         let is_within = (self.bytes.start..=self.bytes.end).contains(&end);
         let mut content = self.before.clone().filter(|_| is_within)?;
-        self.bytes.slices(0, end).for_each(|it| content.update(it));
+        self.bytes.slices(0, end).for_each(|it| content.update(&it));
         Some(content)
     }
 
