@@ -67,7 +67,7 @@ fn check_batch(it: &Deployment, batch: &str) -> Result<()> {
     check_results(it, batch)?;
     it.reader.wait_for(
         &format!("{CLIENT} status"),
-        "pack: ... ready=0 leased=0 ... dead=0 ...",
+        "pack: ... delayed=0 ready=0 leased=0 ... dead=0 ...",
     )
 }
 
@@ -232,7 +232,7 @@ fn overload() -> Result<()> {
             it.configure("worker", "command: [work, --state=/var/tmp/worker]")?;
             it.recreate("worker")?;
             check_batch(it, "later")?;
-            check_results(it, "large")
+            eventually(|| check_results(it, "large"))
         },
     )
 }
