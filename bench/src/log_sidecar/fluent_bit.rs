@@ -62,6 +62,7 @@ impl FluentBit {
     file_cache_advise false
     buffer_chunk_size 256k
     buffer_max_size 256k
+    mem_buf_limit 50M
     exit_on_eof {exits}
 [OUTPUT]
     name s3

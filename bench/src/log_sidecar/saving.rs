@@ -33,8 +33,8 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     if let Some(program) = fluent_bit::program(bench) {
         programs.push(program);
         report.note(
-            "Fluent Bit polls the log (`inotify_watcher false`), keeps its offset in a database, and \
-             uploads the plain lines after 64 MB or one minute.",
+            "Fluent Bit polls the log (`inotify_watcher false`), keeps its offset in a database, \
+             buffers 50 MB in memory, and uploads the plain lines after 64 MB or one minute.",
         );
     } else if !bench.has_older_binary() {
         report.skip(
