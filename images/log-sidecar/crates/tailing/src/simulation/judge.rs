@@ -6,7 +6,8 @@
 //!   could not record, because it crashed before its next checks, or the power failed.
 //! - Outside ordinary rotation, a line may be missing or repeated if the process has counted that for a file
 //!   that has held the line. Reports all have the same first kilobyte, which is all that the journal knows of a file
-//!   without saved lines. After a crash, the loss of one may therefore be counted for another.
+//!   without saved lines. A loss that is counted for one report after a crash therefore also excuses the other
+//!   reports from before that crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -28,6 +29,10 @@ pub(super) struct Record {
     written: BTreeMap<String, Vec<Inode>>,
     /// The files that have held a report.
     reports: BTreeSet<Inode>,
+    /// The lines of reports that were written before the last crash.
+    report_lines_before_crash: BTreeSet<String>,
+    /// The lines of reports whose loss may have been counted for another report.
+    confusable: BTreeSet<String>,
     /// Lines that were erased before the running process had checked them.
     pub(super) erased_unchecked: BTreeSet<String>,
     /// Lines that were erased without a copy after a check, or were written to a deleted file, and when that happened.
@@ -57,14 +62,28 @@ impl Record {
         }
     }
 
+    /// Notes that the process has crashed, and knows the reports so far only from its journal.
+    pub(super) fn note_crash(&mut self) {
+        let lines = self.written.keys().filter(|line| line.starts_with(REPORT));
+        self.report_lines_before_crash = lines.cloned().collect();
+    }
+
+    /// Notes that the running process has counted a loss for a file.
+    pub(super) fn note_counted_loss(&mut self, inode: Inode) {
+        self.counted_losses.insert(inode);
+        if self.reports.contains(&inode) {
+            self.confusable.clone_from(&self.report_lines_before_crash);
+        }
+    }
+
     fn was_in_any(&self, line: &str, files: &BTreeSet<Inode>) -> bool {
         self.written[line].iter().any(|file| files.contains(file))
     }
 
     fn excuses_loss(&self, line: &str) -> bool {
         let is_extraordinary = self.lacks_descriptors || self.endangered.contains_key(line);
-        let is_counted = self.was_in_any(line, &self.counted_losses)
-            || line.starts_with(REPORT) && !self.reports.is_disjoint(&self.counted_losses);
+        let is_counted =
+            self.was_in_any(line, &self.counted_losses) || self.confusable.contains(line);
         self.erased_unchecked.contains(line) || is_extraordinary && is_counted
     }
 
@@ -269,8 +288,30 @@ fn a_counted_loss_excuses_only_its_own_file() {
     };
     record.note_text(file(1), b"/logs/a.log-1");
     record.note_text(file(2), b"/logs/a.log-2");
-    record.counted_losses.insert(file(1));
+    record.note_counted_loss(file(1));
 
     assert!(record.excuses_loss("/logs/a.log-1"));
     assert!(!record.excuses_loss("/logs/a.log-2"));
+}
+
+#[test]
+fn a_counted_loss_excuses_another_report_only_across_a_crash() {
+    let file = |number| Inode {
+        number,
+        ..Inode::default()
+    };
+    let mut record = Record {
+        lacks_descriptors: true,
+        ..Record::default()
+    };
+    record.note_text(file(1), b"=\n/logs/r.log-1");
+    record.note_text(file(2), b"=\n/logs/r.log-2");
+    record.note_counted_loss(file(1));
+    record.note_crash();
+    assert!(!record.excuses_loss("/logs/r.log-2"));
+
+    record.note_text(file(3), b"=\n/logs/r.log-3");
+    record.note_counted_loss(file(1));
+    assert!(record.excuses_loss("/logs/r.log-2"));
+    assert!(!record.excuses_loss("/logs/r.log-3"));
 }

@@ -350,9 +350,11 @@ impl World {
         let record = &mut self.state().record;
         for &(incident, inode) in reports {
             match incident {
-                Some(Incident::SavedAgain) => record.counted_duplicates.insert(inode),
-                _ => record.counted_losses.insert(inode),
-            };
+                Some(Incident::SavedAgain) => {
+                    record.counted_duplicates.insert(inode);
+                }
+                _ => record.note_counted_loss(inode),
+            }
         }
     }
 
@@ -436,6 +438,7 @@ impl State {
         self.carry_out_late_uploads();
 
         self.has_crashed = false;
+        self.record.note_crash();
         for file in &mut self.files {
             // The process may have crashed before it wrote down what it saw.
             file.was_seen = false;
