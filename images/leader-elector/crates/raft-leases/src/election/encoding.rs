@@ -178,6 +178,9 @@ impl Table {
         }
         for _ in 0..reader.count(ELECTIONS_MAX)? {
             let name = name(&mut reader)?;
+            if table.elections.contains_key(&name) {
+                return Err(CodecError::Order);
+            }
             let version = reader.number()?;
             let token = reader.number()?;
             let held = if reader.flag()? {
@@ -246,4 +249,23 @@ impl Held {
 
 fn name(reader: &mut Reader<'_>) -> Result<Arc<str>, CodecError> {
     reader.text(NAME_BYTES_MAX)
+}
+
+#[test]
+fn a_table_that_names_an_election_twice_is_rejected() {
+    let decode = |names: [&str; 2]| {
+        let mut writer = Writer::default();
+        writer.number(TABLE_VERSION).number(1).number(0);
+        // The table has no ended sessions, and two elections without a holder or a queue.
+        writer.number(0).number(2);
+        for name in names {
+            writer.text(name).number(1).number(1);
+            writer.flag(false);
+            writer.number(0);
+        }
+        Table::from_bytes(&writer.bytes)
+    };
+
+    assert!(decode(["b", "a"]).is_ok());
+    assert_eq!(decode(["a", "a"]), Err(CodecError::Order));
 }
