@@ -101,3 +101,22 @@ fn the_network_policy_admits_the_probe_ports_and_no_admin_port() {
     }
     assert!(probe_ports >= 7, "{probe_ports}");
 }
+
+#[test]
+fn the_table_of_resources_has_the_requests_of_the_components() {
+    let table = read("docs/operate/README.md");
+    for image in [
+        "ambassador-proxy",
+        "container-init",
+        "leader-elector",
+        "log-sidecar",
+        "metrics-adapter",
+    ] {
+        let component = read(&format!("kubernetes/components/{image}/sidecar.yaml"));
+        let (_, rest) = component.split_once("requests: {cpu: ").expect("requests");
+        let (requests, _) = rest.split_once('}').expect("a mapping in one line");
+
+        let row = format!("| {image} | {} |", requests.replace("memory: ", ""));
+        assert!(table.contains(&row), "{row}");
+    }
+}
