@@ -1,4 +1,4 @@
-//! What users of macOS, Alpine and Windows get from a clone.
+//! Checks what users of macOS, Alpine and Windows get from a clone.
 
 use std::process::Command;
 

@@ -20,7 +20,7 @@ pub struct Outline {
 /// A command line that the help prints.
 #[derive(Debug)]
 pub struct Example {
-    /// What the command does.
+    /// The purpose of the command.
     pub purpose: &'static str,
     /// The words after the name of the binary. The whole line must fit into 80 columns, because it is never wrapped.
     pub arguments: &'static str,

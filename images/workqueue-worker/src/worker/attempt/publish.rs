@@ -1,6 +1,6 @@
 //! Moves the outputs of a command to the directory `publish`, without replacing files that must stay.
 //!
-//! A stage with `replace: true` may replace a file whoever has written it, but two files of one submission
+//! A stage with `replace: true` may also replace files that the queue has not written, but two files of one submission
 //! must not have the same result: the second one would silently replace the first. So each published file
 //! has an attribute that says from which submission and file it came. File systems without attributes cannot detect
 //! this.

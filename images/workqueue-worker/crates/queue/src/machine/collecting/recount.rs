@@ -123,7 +123,7 @@ fn recount_groups(transaction: &mut Transaction<'_>, kept: &BTreeSet<StagePositi
             // A new `reduce` would lack the results of the items that are done already.
             run.superseded |= run.done > 0;
             run.reduce_cancelled |= is_reduce && run.done > 0;
-            // It may also lack inputs that were known then, so its result must not replace a later one.
+            // The submission may also lack inputs that were known then, so its result must not replace a later one.
             run.overtaken = true;
         }
         let stops_waiting = !group.fired && group.pending > 0 && tally.pending == 0;

@@ -34,7 +34,7 @@ pub(crate) struct Call {
     pub(crate) held: BTreeMap<RunName, Item>,
 }
 
-/// What a call asks for a known input.
+/// The request of a call for an input that the queue knows.
 pub(crate) struct Rerun {
     /// Whether the input moves to the submission of the call.
     pub(crate) joins: bool,

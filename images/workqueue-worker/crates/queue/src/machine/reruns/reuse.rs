@@ -34,7 +34,7 @@ pub(super) enum Outputs {
     Recovered(Vec<File>),
 }
 
-/// What the stages have received from one input.
+/// The work that the stages have received from one input.
 #[derive(Default)]
 struct Received {
     deliveries: Vec<Contribution>,
