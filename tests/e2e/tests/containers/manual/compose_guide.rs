@@ -55,6 +55,18 @@ fn the_pod_recovers_from_a_deployment_a_stall_and_restarts() -> Result<()> {
 }
 
 #[test]
+fn a_busy_client_does_not_delay_a_restart_of_the_proxy() -> Result<()> {
+    let reader = after(GUIDE)?;
+    reader.run("docker compose exec -d redis redis-cli -h pod -r 1000 -i 0.1 incr busy")?;
+    reader.wait_for("docker compose exec -T redis redis-cli exists busy", "1")?;
+
+    let log = reader.run("docker compose restart --no-deps proxy; docker compose logs proxy")?;
+    ensure!(log.contains("all work is finished"), "{log}");
+    wait_for_recovery(&reader)?;
+    reader.wait_for("docker compose ps app", "...(healthy)...")
+}
+
+#[test]
 fn replicas_outside_the_pod_share_its_sidecars() -> Result<()> {
     let reader = after(GUIDE)?;
     reader.run(
