@@ -7,6 +7,7 @@
 //! - `args:` the command line, or `flags:` to extend the image's usual one. `env:` has `NAME=VALUE` pairs.
 //! - `file:` the content of `config.yml` in the working directory `$DIR`, and `item:` that of `in/item`.
 //! - `get:` a path to request from `$LISTEN`, or `then:` a command of the image that makes it use the URL.
+//! - `after:` a log text that must appear before that command runs.
 //! - `until:` a log text that shows the use of the URL, if no HTTP request reaches its server.
 //! - `kind: webhook` if the path is a secret.
 //!
@@ -153,9 +154,9 @@ impl Case {
         let mut child = case.start(&instance);
 
         let mut output = String::new();
+        let has_logged = |child: &Child, text| child.log().iter().any(|line| line.contains(text));
         let is_used = |child: &Child| {
-            let is_logged = |text| child.log().iter().any(|line| line.contains(text));
-            server.requests() > 0 || case.value("until").is_some_and(is_logged)
+            server.requests() > 0 || case.value("until").is_some_and(|it| has_logged(child, it))
         };
         wait::until(&format!("the image uses or refuses {}", case.0), || {
             if let Some(path) = case.value("get")
@@ -163,7 +164,9 @@ impl Case {
             {
                 output += &response.text();
             }
-            if let Some(words) = case.value("then") {
+            if let Some(words) = case.value("then")
+                && case.value("after").is_none_or(|it| has_logged(&child, it))
+            {
                 output += &run_command(&instance, words);
             }
             is_used(&child) || !child.is_running()
