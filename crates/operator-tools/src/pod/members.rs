@@ -138,7 +138,7 @@ impl Members {
 
         let is_earlier_run =
             |it: &Entry| program.is_some() && it.program == program && it.socket().is_none();
-        // Of several identical processes, the one that has crashed returns first.
+        // If several exited processes have run this program, the new process inherits the record with the most crashes.
         let earlier_run = (0..self.0.len())
             .filter(|index| is_earlier_run(&self.0[*index]))
             .max_by_key(|index| self.0[*index].crashes)
