@@ -21,7 +21,8 @@ pub(crate) const IMAGE: Image = Image {
     packages: &[],
     pinned: false,
     ordinary: "CPU time per renewal: one lease per request",
-    method: "Clients send their renewals to the Raft leader. \
+    method: "Clients send their renewals to the Raft leader over HTTP, so etcd's figures include \
+             its gateway to gRPC. \
              Each program runs three members on loopback, with state on disk and its default Raft \
              election timeout: 450 ms for leader-elector and 1,000 ms for etcd. leader-elector \
              replicates each lease renewal; etcd keeps it only in its leader's memory. After a \
