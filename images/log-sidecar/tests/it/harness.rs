@@ -343,9 +343,11 @@ pub(crate) fn assert_same(text: &str, expected: &str, case: &str) {
     };
     assert!(
         text == expected,
-        "line {from} is {}, expected {}: {case}",
+        "line {from} is {}, expected {}; there are {} lines, expected {}: {case}",
         next(text),
-        next(expected)
+        next(expected),
+        text.lines().count(),
+        expected.lines().count()
     );
 }
 

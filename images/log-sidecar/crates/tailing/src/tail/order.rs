@@ -4,11 +4,13 @@
 //! is read: it is in the copy then, and the file gets later lines. So the copy and the file exchange their numbers.
 //! A number cannot change after the first upload, so that upload waits for a search that would find such a copy.
 
+use std::path::Path;
+
 use super::log::{Log, State};
 use super::names::{file_name, is_copy_name};
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Slot, Tail};
-use crate::disk::{Disk, File, Found, Stat};
+use crate::disk::{Disk, File, Found, Stat, has_compressed_extension};
 
 impl<D: Disk> Tail<D> {
     /// Returns the number for a file that would get `sequence`. If the file may be the copy of one that has a lower
@@ -41,7 +43,8 @@ impl<D: Disk> Tail<D> {
             // The number is a part of each object, so it cannot change after the first upload has begun.
             let is_unsent = generation.objects == 0 && !log.is_busy();
             // A file that changed while it was read may have later lines than its modification time suggests.
-            let may_be_later = followed.has_vague_time || has_later_lines(&followed.stat, copy);
+            let may_be_later =
+                followed.has_vague_time || has_later_lines(&generation.path, &followed.stat, copy);
             generation.stream == copy.stream
                 && generation.sequence < sequence
                 && is_unsent
@@ -76,7 +79,7 @@ impl<D: Disk> Tail<D> {
                 && unidentified.sequence.is_some_and(|own| own < sequence)
                 && !found.stat.is_compressed
                 && is_copy_name(file_name(&found.path), file_name(&copy.path), false)
-                && stat().is_ok_and(|stat| has_later_lines(&stat, copy))
+                && stat().is_ok_and(|stat| has_later_lines(&found.path, &stat, copy))
         };
         let files = &self.unidentified_files;
         let inode = files
@@ -91,6 +94,14 @@ impl<D: Disk> Tail<D> {
 
 /// Whether the lines of a file are not older than those of the copy. The time of an empty file is unreliable: Linux
 /// changes it only a moment after the length, and a file that could not be read yet has none.
-fn has_later_lines(original: &Stat, copy: &Found) -> bool {
-    original.size == 0 || original.modified_at >= copy.stat.modified_at
+fn has_later_lines(path: &Path, original: &Stat, copy: &Found) -> bool {
+    // An archive inherits its modification time, so only its change time tells when it was made.
+    let is_archive =
+        has_compressed_extension(file_name(&copy.path)) && copy.path.with_extension("") == path;
+    let copied_at = if is_archive {
+        copy.stat.changed_at
+    } else {
+        copy.stat.modified_at
+    };
+    original.size == 0 || original.modified_at >= copied_at
 }

@@ -167,3 +167,34 @@ fn erased_lines_of_an_unidentified_file_count_as_lost() {
     let expected = (NEW_LINE.repeat(40), 40 * OLD_LINE.len() as u64);
     assert_eq!(empty_before_identification(None), expected);
 }
+
+#[test]
+fn an_unsent_log_keeps_its_place_when_it_is_compressed() {
+    // gzip gives an archive the time of its original. After `copytruncate`, logrotate gives it an earlier one.
+    for archive_ms in [30_000, 29_900] {
+        let files = Files::default();
+        let store = Objects::default();
+        let mut tail = tail(&files, None);
+        files.write("a.log.1", OLD_LINE, 30_000);
+        tail.scan(at(30));
+        files.write("a.log", NEW_LINE, 30_100);
+        tail.scan(at(31));
+
+        files.write("a.log.1.gz", OLD_LINE, archive_ms);
+        save(&mut tail, &store, at(32));
+        assert_eq!(restored(&store), [OLD_LINE, NEW_LINE].concat());
+    }
+}
+
+#[test]
+fn lines_that_are_later_than_the_archive_of_their_file_come_after_it() {
+    let files = Files::default();
+    let store = Objects::default();
+    let mut tail = tail(&files, None);
+    files.write("a.log", NEW_LINE, 30_000);
+    tail.scan(at(31));
+
+    files.write("a.log.gz", OLD_LINE, 28_000);
+    (32..37).for_each(|second| save(&mut tail, &store, at(second)));
+    assert_eq!(restored(&store), [OLD_LINE, NEW_LINE].concat());
+}
