@@ -25,7 +25,9 @@ pub(crate) const IMAGE: Image = Image {
              its gateway to gRPC. \
              Each program runs three members on loopback, with state on disk and its default Raft \
              election timeout: 450 ms for leader-elector and 1,000 ms for etcd. leader-elector \
-             replicates each lease renewal; etcd keeps it only in its leader's memory. After a \
+             replicates each lease renewal; etcd keeps it only in its leader's memory. \
+             Concurrent renewals share a round of replication, so the result depends on the number \
+             of clients, which is 16 unless stated otherwise. After a \
              failure, an application also waits for the old lease to expire; the [other \
              results](../bench/results.md#leader-elector) have these times.",
     groups: &[

@@ -30,11 +30,39 @@ const RATE_RATIO_MIN: f64 = 1.2;
 /// Path of etcd's requests that renew leases.
 const ETCD_RENEW: &str = "/v3/lease/keepalive";
 
-/// Renewals in each request, whether they are sent to the leader, and the label in tables.
-const CASES: [(usize, bool, &str); 3] = [
-    (1, true, "one lease per request"),
-    (1, false, "one lease per request to a follower"),
-    (MANY, true, "batches of 16, sent to the Raft leader"),
+/// How the clients of one case send their renewals.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Load {
+    label: &'static str,
+    connections: usize,
+    per_request: usize,
+    at_leader: bool,
+}
+
+const ORDINARY: Load = Load {
+    label: "one lease per request",
+    connections: CONNECTIONS,
+    per_request: 1,
+    at_leader: true,
+};
+const LOADS: [Load; 4] = [
+    ORDINARY,
+    Load {
+        label: "one lease per request to a follower",
+        at_leader: false,
+        ..ORDINARY
+    },
+    Load {
+        label: "batches of 16, sent to the Raft leader",
+        per_request: MANY,
+        ..ORDINARY
+    },
+    // Concurrent renewals share a round of replication, so a single client is the worst case.
+    Load {
+        label: "a single client",
+        connections: 1,
+        ..ORDINARY
+    },
 ];
 
 /// A lease that can be renewed.
@@ -58,7 +86,8 @@ impl Subject for GroupWithLeases {
 /// Measures all cases, with both groups in turn.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(format!(
-        "Renewals arrive on {CONNECTIONS} connections. CPU time is that of all three members, \
+        "Renewals arrive on {CONNECTIONS} connections; the single client has one, to the Raft \
+         leader. CPU time is that of all three members, \
          which share all cores with the clients. For {MANY} renewals in a request, leader-elector \
          gets `POST /v1/renew`, and etcd gets {MANY} messages in one keep-alive request to its \
          HTTP gateway."
@@ -69,12 +98,12 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         subjects.push(GroupWithLeases { group, leases });
     }
 
-    for (per_request, at_leader, label) in CASES {
+    for load in LOADS {
+        let label = load.label;
         let rounds = bench.scaled(ROUNDS);
         let results = measure_in_turn(rounds, &mut subjects, |subject, _, figures| {
             let group = &subject.group;
-            let leases = &subject.leases[..CONNECTIONS * per_request];
-            let outcome = renew(bench, group, at_leader, leases)
+            let outcome = renew(bench, group, load, &subject.leases)
                 .with_context(|| format!("renewals failed ({label}); {}", group.log_tail()))?;
             figures.add("rate", outcome.rate());
             figures.add("cpu", outcome.cpu_us());
@@ -83,7 +112,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
 
         let mut cpu = Case::cost(format!("CPU time per renewal: {label}"), "µs");
         let mut rate = Case::rate(format!("Throughput: {label}"), "renewals/s");
-        if per_request == 1 && at_leader {
+        if load == ORDINARY {
             cpu = cpu.ratio_goal(ETCD, CPU_RATIO_MAX);
             rate = rate.ratio_goal(ETCD, RATE_RATIO_MIN);
         }
@@ -93,18 +122,19 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Renews leases for one round, at the leader or at a follower. Each connection has an equal share
-/// of the leases, and renews all of them in each request.
-fn renew(bench: &Bench, group: &Group, at_leader: bool, leases: &[Lease]) -> Result<Outcome> {
+/// Renews leases for one round, at the leader or at a follower. Each connection has its own
+/// leases, and renews all of them in each request.
+fn renew(bench: &Bench, group: &Group, load: Load, leases: &[Lease]) -> Result<Outcome> {
     let leader = group.leader()?;
-    let member = if at_leader {
+    let member = if load.at_leader {
         leader
     } else {
         (leader + 1) % MEMBERS
     };
 
     let work: Vec<Work> = leases
-        .chunks(leases.len() / CONNECTIONS)
+        .chunks(load.per_request)
+        .take(load.connections)
         .map(work)
         .collect();
     let connections: Vec<&[Work]> = work.iter().map(std::slice::from_ref).collect();
@@ -116,7 +146,7 @@ fn renew(bench: &Bench, group: &Group, at_leader: bool, leases: &[Lease]) -> Res
 /// Loads a group's leader with single renewals for one round.
 pub(super) fn load_leader(bench: &Bench, group: &Group) -> Result<()> {
     let leases = acquire_leases(group, CONNECTIONS)?;
-    renew(bench, group, true, &leases).map(drop)
+    renew(bench, group, ORDINARY, &leases).map(drop)
 }
 
 /// Acquires elections of leader-elector, or leases of etcd.
