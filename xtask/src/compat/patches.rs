@@ -16,7 +16,7 @@ struct Patch {
 }
 
 /// At most one for each file.
-const PATCHES: [Patch; 5] = [
+const PATCHES: [Patch; 4] = [
     Patch {
         file: "crates/testing/src/lib.rs",
         old: "pub mod config_errors;",
@@ -36,11 +36,6 @@ const PATCHES: [Patch; 5] = [
         file: "images/metrics-adapter/tests/it/cli.rs",
         old: "found.contains(warning)",
         new: "testing::longer_lists::shorten(found, warning).contains(warning)",
-    },
-    Patch {
-        file: "images/log-sidecar/tests/config-errors/log-sidecar.txt",
-        old: "`s3://bucket`, expected a mapping",
-        new: r#"`s3://bucket`, expected a mapping with the key `url`, such as {url: "s3://bucket/prefix"}"#,
     },
 ];
 

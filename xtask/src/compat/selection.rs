@@ -8,7 +8,8 @@ const WITHOUT_A_BINARY: &[&str] = &[
     "test(/differences::the_manual_lists_/)",
     "package(ambassador-proxy) & test(/^(config|placement)::|^replicas::servers_mark_every_command_/)",
     "package(ambassador-proxy) & test(/^keys::(the_keys_of_valid_commands|no_command_has_a_key)_/)",
-    "package(leader-elector) & test(/^(admin|api|auto|bound|compat|elsewhere|limits|lost|transfer|watch)::/)",
+    "package(leader-elector) & test(/^(admin|api|auto|bound|compat|elsewhere|limits|lost|transfer|watch)::/) \
+     - test(/^api::lease_body::/)",
     "package(leader-elector) & test(/^(raft|single)::/)",
     "package(leader-elector) & test(/^etcd::/) - test(::an_etcd_without_space_is_logged_once)",
     "package(leader-elector) & test(/^kubernetes::/) - test(/::(late_token|outages)::/) \

@@ -9,4 +9,5 @@ testing::released!(
     refused_state_in_88e3810: "88e3810/refused-state",
     saved_state_in_88e3810: "88e3810/saved-state",
     unread_states_in_88e3810: "88e3810/unread-states",
+    saved_state_in_8f1e6d0: "8f1e6d0/saved-state",
 );

@@ -20,4 +20,6 @@ testing::released!(
     batched_renewals_killed_in_5867c7e: "5867c7e/batched-renewals-killed",
     exec_state_file_in_88e3810: "88e3810/exec-state-file",
     single_killed_in_88e3810: "88e3810/single-killed",
+    exec_killed_in_8f1e6d0: "8f1e6d0/exec-killed",
+    recovered_with_old_majority_in_8f1e6d0: "8f1e6d0/recovered-with-old-majority",
 );

@@ -6,4 +6,5 @@ testing::released!(
     saved_state_in_7fc959d: "7fc959d/saved-state",
     saved_state_in_224771a: "224771a/saved-state",
     saved_state_in_88e3810: "88e3810/saved-state",
+    saved_state_in_8f1e6d0: "8f1e6d0/saved-state",
 );

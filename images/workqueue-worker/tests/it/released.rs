@@ -36,4 +36,7 @@ testing::released!(
     variants_export_in_88e3810: "88e3810/variants-export",
     variants_killed_in_88e3810: "88e3810/variants-killed",
     variants_redis_killed_in_88e3810: "88e3810/variants-redis-killed",
+    full_disk_redis_killed_in_8f1e6d0: "8f1e6d0/full-disk-redis-killed",
+    mixed_routes_export_in_8f1e6d0: "8f1e6d0/mixed-routes-export",
+    mixed_routes_killed_in_8f1e6d0: "8f1e6d0/mixed-routes-killed",
 );
