@@ -5,6 +5,7 @@ mod cluster;
 use std::fs;
 use std::net::TcpStream;
 use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
@@ -151,7 +152,7 @@ impl Redis {
     /// Whether this server runs and is a primary.
     #[must_use]
     pub fn is_primary(&self) -> bool {
-        self.query(&["role"]).starts_with("master")
+        is_primary(self.port)
     }
 }
 
@@ -205,6 +206,25 @@ impl Sentinel {
     pub fn url(&self) -> String {
         format!("redis+sentinel://127.0.0.1:{}/{GROUP}", self.port)
     }
+}
+
+/// Promotes a cluster's replica at this port by a planned failover. Calls `meanwhile` repeatedly until it is the primary.
+pub fn take_over(port: u16, mut meanwhile: impl FnMut()) {
+    // Redis replies `OK` at once, and silently abandons a failover after 5 seconds.
+    const REPEAT_AFTER: Duration = Duration::from_secs(6);
+    let mut requested: Option<Instant> = None;
+    wait::until("the replica is promoted", || {
+        if requested.is_none_or(|at| at.elapsed() > REPEAT_AFTER) {
+            query(port, &["cluster", "failover"]);
+            requested = Some(Instant::now());
+        }
+        meanwhile();
+        is_primary(port)
+    });
+}
+
+fn is_primary(port: u16) -> bool {
+    query(port, &["role"]).starts_with("master")
 }
 
 fn query(port: u16, command: &[&str]) -> String {

@@ -31,7 +31,7 @@ impl Cluster {
         cluster
     }
 
-    /// Waits until all nodes accept commands, and each primary has a replica that follows it.
+    /// Waits until all nodes accept commands, and each primary has a replica that can take over.
     pub fn wait_until_whole(&self) {
         wait::until("all nodes have the same view", || {
             self.nodes.iter().all(|node| {
@@ -41,6 +41,12 @@ impl Cluster {
         });
         wait::until("each primary has a replica that follows it", || {
             self.nodes.iter().filter(|node| node.follows()).count() == NODES / 2
+        });
+        // Roles spread by gossip, and a primary denies its vote to a replica that it still takes for a primary.
+        wait::until("all nodes know the replicas", || {
+            let replicas =
+                |node: &Redis| node.query(&["cluster", "nodes"]).matches("slave").count();
+            self.nodes.iter().all(|node| replicas(node) == NODES / 2)
         });
     }
 

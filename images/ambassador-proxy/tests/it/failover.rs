@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use testing::redis::{Cluster, GROUP, Redis, Sentinel};
+use testing::redis::{Cluster, GROUP, Redis, Sentinel, take_over};
 
 use crate::applications::python;
 use crate::sentinel::monitor;
@@ -134,9 +134,7 @@ impl Servers {
                 match event {
                     Event::Restart => restart(&mut cluster.nodes[primary], event),
                     Event::Crash => cluster.nodes[primary].kill(),
-                    Event::PlannedFailover => {
-                        assert_eq!(cluster.nodes[replica].query(&["cluster", "failover"]), "OK");
-                    }
+                    Event::PlannedFailover => take_over(cluster.nodes[replica].port, || ()),
                 }
                 if event != Event::Restart {
                     wait_for_takeover(&cluster.nodes[primary], &cluster.nodes[replica]);

@@ -285,15 +285,15 @@ fn reads_survive_the_promotion_of_their_replica() {
         .into_iter()
         .map(Setting::start)
     {
-        wait_until("the failover begins", || {
-            let reply = match &setting.sentinel {
-                Some(sentinel) => {
-                    Client::query_once(sentinel.port, &["SENTINEL", "FAILOVER", "one"])
-                }
-                None => Client::query_once(setting.replicas[0].port, &["CLUSTER", "FAILOVER"]),
-            };
-            reply == "+OK\r\n"
-        });
+        if let Some(sentinel) = &setting.sentinel {
+            wait_until("the failover begins", || {
+                Client::query_once(sentinel.port, &["SENTINEL", "FAILOVER", "one"]) == "+OK\r\n"
+            });
+        } else {
+            testing::redis::take_over(setting.replicas[0].port, || {
+                setting.read();
+            });
+        }
         wait_until("the former primary follows", || {
             setting.read();
             setting.primaries[0].follows()

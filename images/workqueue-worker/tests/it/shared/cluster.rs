@@ -78,11 +78,7 @@ fn kill_primary(cluster: &mut Cluster) {
 fn fail_over(cluster: &Cluster) {
     cluster.wait_until_whole();
     let replica = &cluster.nodes[cluster.replica_of(cluster.primary_of(QUEUE_KEY))];
-    wait::until("the replica is the primary", || {
-        // A failover that does not succeed within 5 seconds is abandoned.
-        replica.query(&["cluster", "failover"]);
-        (0..200).any(|_| replica.is_primary())
-    });
+    testing::redis::take_over(replica.port, || ());
 }
 
 fn survives_all_faults(durability: &str) {
