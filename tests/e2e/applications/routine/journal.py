@@ -1,5 +1,6 @@
 """Repeats a client's request, and records each result in a file that the test reads."""
 
+import fcntl
 import itertools
 import signal
 import socket
@@ -26,17 +27,23 @@ def setting(name: str, default: str = "") -> str:
         return default
 
 
+def attempt(request: Callable[[int], object], number: int) -> None:
+    try:
+        if (result := request(number)) is not None:
+            record("ok", result)
+    except AssertionError as error:
+        record("wrong", error)
+    except Exception as error:
+        record("failed", error)
+
+
 def repeat(request: Callable[[int], object]) -> None:
     """A request returns what it got, or None if there was nothing to do. A failed assertion is a wrong result."""
     for number in itertools.count(1):
         if stopping.wait(0.2):
             return
-        if setting("idle"):
-            continue
-        try:
-            if (result := request(number)) is not None:
-                record("ok", result)
-        except AssertionError as error:
-            record("wrong", error)
-        except Exception as error:
-            record("failed", error)
+        # The test takes this lock to wait for the requests in flight.
+        with (SHARED / "journal").open() as journal:
+            fcntl.flock(journal, fcntl.LOCK_SH)
+            if not setting("idle"):
+                attempt(request, number)

@@ -50,7 +50,7 @@ fn check_writes(it: &Deployment, login: &str) -> Result<()> {
         let count = stored.lines().filter(|line| *line == write).count();
         ensure!(count == 1, "the servers have `{write}` {count} times");
     }
-    it.status(PROXY).lacks("keeps failing")
+    it.status(PROXY).clears("keeps failing")
 }
 
 fn check_unharmed(it: &Deployment, journal: &Journal) -> Result<()> {
@@ -160,6 +160,8 @@ fn replace_memcached() -> Result<()> {
             it.set("refill", "yes")?;
             let journal = start(it)?;
             it.set("refill", "")?;
+            // The journal must have reads of all 16 keys before the server dies.
+            journal.wait_for_work()?;
             let healthy = it.output(r#"docker exec demo-app-1 python3 -c "import memcache; print(memcache.Client(['redis-1']).get_stats()[0][1]['curr_items'])""#)?;
 
             it.replace("demo-redis-0-1", "demo_default", || {
@@ -171,7 +173,7 @@ fn replace_memcached() -> Result<()> {
                 );
                 it.status(PROXY).shows("trouble: servers: 1 of 2...cache-0")
             })?;
-            it.status(PROXY).lacks("ejected")?;
+            it.status(PROXY).clears("ejected")?;
             it.set("refill", "yes")?;
             eventually(|| {
                 ensure!(journal.wait_for_work()?.detail == "16", "keys are missing");
@@ -274,16 +276,16 @@ fn new_secret() -> Result<()> {
             let journal = start(it)?;
 
             // Only a new connection authenticates. The application is idle, so closing the old ones fails no request.
-            it.set("idle", "yes")?;
+            it.pause_clients()?;
             it.reader.save("proxy/password", "two\n")?;
             it.run(&format!("docker exec {PROXY} ctl reload"))?;
             on_servers(it, "-a one client kill type normal")?;
-            it.set("idle", "")?;
+            it.resume_clients()?;
             journal.wait_for_work()?;
             it.status(PROXY)
                 .shows("warning: password...earlier password")?;
             on_servers(it, "-a one config set requirepass two")?;
-            it.status(PROXY).lacks("earlier password")?;
+            it.status(PROXY).clears("earlier password")?;
             journal.expect_no_failure()?;
 
             on_servers(it, "-a two config set requirepass three")?;
@@ -292,7 +294,7 @@ fn new_secret() -> Result<()> {
             it.status(PROXY).shows("trouble...authentication failed")?;
             it.reader.save("proxy/password", "three\n")?;
             check_writes(it, "-a three")?;
-            it.status(PROXY).lacks("authentication failed")
+            it.status(PROXY).clears("authentication failed")
         },
     )
 }

@@ -125,6 +125,16 @@ impl Deployment {
         self.reader.save(&format!("shared/{name}"), value)
     }
 
+    /// Stops the clients' requests, and waits until those in flight are in the journal.
+    pub(super) fn pause_clients(&self) -> Result<()> {
+        self.set("idle", "yes")?;
+        self.run("flock shared/journal true")
+    }
+
+    pub(super) fn resume_clients(&self) -> Result<()> {
+        self.set("idle", "")
+    }
+
     /// Replaces a text that a file must have.
     pub(super) fn edit(&self, file: &str, old: &str, new: &str) -> Result<()> {
         let path = self.reader.project.join(file);

@@ -126,7 +126,7 @@ fn replace() -> Result<()> {
                 );
                 it.status(&survivor).shows("members")
             })?;
-            it.status(&survivor).lacks("members")?;
+            it.status(&survivor).clears("members")?;
 
             // The next leader needs the vote of the member that has returned.
             let second = leader(it)?;
@@ -238,8 +238,8 @@ fn full_disk() -> Result<()> {
                 &format!("docker exec {} healthcheck ready", elector(full)),
                 "",
             )?;
-            it.status(&elector(full)).lacks("is full")?;
-            it.status(&elector(healthy)).lacks("members")?;
+            it.status(&elector(full)).clears("is full")?;
+            it.status(&elector(healthy)).clears("members")?;
             leader(it).map(drop)
         },
     )
@@ -260,7 +260,7 @@ fn new_secret() -> Result<()> {
             ))?;
             it.status(&elector(early)).shows("trouble...secret")?;
             it.run("cp early/peer-secret elector/")?;
-            it.status(&elector(early)).lacks("secret")?;
+            it.status(&elector(early)).clears("secret")?;
             let project = leader(it)?;
             journal.expect_no_failure()?;
 

@@ -64,7 +64,7 @@ fn start(it: &Deployment) -> Result<()> {
 /// The archive must get each written line once, byte for byte.
 fn check_archive(it: &Deployment) -> Result<()> {
     let host = it.journal.wait_for_work()?.host;
-    it.set("idle", "yes")?;
+    it.pause_clients()?;
     eventually(|| {
         it.output(&format!("docker exec {LOGS} cat > archive"))?;
         let saved = it.output("awk '{print $1, length}' archive | LC_ALL=C sort")?;
@@ -80,7 +80,7 @@ fn check_archive(it: &Deployment) -> Result<()> {
     it.run(&format!(
         "docker exec {host} sh -c 'cat /logs/*.log*' | sort > files; sort archive | cmp - files"
     ))?;
-    it.set("idle", "")
+    it.resume_clients()
 }
 
 fn check_unharmed(it: &Deployment) -> Result<()> {
@@ -146,9 +146,10 @@ fn stall() -> Result<()> {
             start(it)?;
             it.stall("demo-store-1")?;
             check_unharmed(it)?;
-            it.stall("demo-logs-1")?;
-            it.status(LOGS).lacks("trouble")?;
-            check_archive(it)?;
+            it.status(LOGS).never_shows("trouble", || {
+                it.stall("demo-logs-1")?;
+                check_archive(it)
+            })?;
             it.journal.expect_no_failure()
         },
     )

@@ -40,7 +40,7 @@ fn sum(page: &str, prefix: &str) -> Result<usize> {
 
 /// Waits until a metric equals the number of sales that `count` finds in the journal.
 fn check_metric(it: &Deployment, name: &str, count: impl Fn() -> Result<usize>) -> Result<()> {
-    it.set("idle", "yes")?;
+    it.pause_clients()?;
     eventually(|| {
         let exported = sum(&it.output(SCRAPE)?, name)?;
         let sales = count()?;
@@ -50,7 +50,7 @@ fn check_metric(it: &Deployment, name: &str, count: impl Fn() -> Result<usize>) 
         );
         Ok(())
     })?;
-    it.set("idle", "")
+    it.resume_clients()
 }
 
 /// statsd must have all sales, and the Prometheus input those since `start` of the running replicas.
@@ -124,14 +124,15 @@ fn replace() -> Result<()> {
         |it| {
             prepare(it)?;
             start(it)?;
-            it.set("idle", "yes")?;
+            it.pause_clients()?;
             it.replace("demo-app-1", "demo_default", || {
-                check_input_is_down(it, "app: down")
+                // Until the next DNS lookup, the finding also has the address of the dead replica.
+                check_input_is_down(it, "app...: down")
             })?;
             let restart = it.journal.rest()?;
-            it.set("idle", "")?;
+            it.resume_clients()?;
             check_sales(it, &restart)?;
-            it.status(METRICS).lacks(": down")
+            it.status(METRICS).clears(": down")
         },
     )
 }
@@ -175,7 +176,7 @@ fn stall() -> Result<()> {
             check_input_is_down(it, "app")?;
             it.run("docker unpause demo-app-1")?;
             check_sales(it, &it.journal)?;
-            it.status(METRICS).lacks(": down")
+            it.status(METRICS).clears(": down")
         },
     )
 }
@@ -219,7 +220,7 @@ fn new_secret() -> Result<()> {
             it.reader.save("metrics/password", "two\n")?;
             it.run(&format!("docker exec {METRICS} ctl reload"))?;
             check_sales(it, &it.journal)?;
-            it.status(METRICS).lacks(": down")
+            it.status(METRICS).clears(": down")
         },
     )
 }

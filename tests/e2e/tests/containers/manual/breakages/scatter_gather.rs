@@ -76,18 +76,19 @@ fn scale() -> Result<()> {
         |it| {
             prepare(it)?;
             let journal = start(it)?;
-            it.scale("leaf-0", 3)?;
-            it.scale("app", 3)?;
-            journal.wait_for_hosts(3)?;
-            it.reader.wait_for(
-                "docker logs --tail 1 demo-leaf-0-3",
-                "...GET /search.json...",
-            )?;
-            it.scale("leaf-0", 1)?;
-            it.scale("app", 1)?;
-            check_results(it, &[])?;
-            journal.expect_no_failure()?;
-            it.status(SEARCH).lacks("trouble")
+            it.status(SEARCH).never_shows("trouble", || {
+                it.scale("leaf-0", 3)?;
+                it.scale("app", 3)?;
+                journal.wait_for_hosts(3)?;
+                it.reader.wait_for(
+                    "docker logs --tail 1 demo-leaf-0-3",
+                    "...GET /search.json...",
+                )?;
+                it.scale("leaf-0", 1)?;
+                it.scale("app", 1)?;
+                check_results(it, &[])
+            })?;
+            journal.expect_no_failure()
         },
     )
 }
@@ -163,14 +164,15 @@ fn stall() -> Result<()> {
         |it| {
             prepare(it)?;
             let journal = start(it)?;
-            it.stall("demo-search-1")?;
-            check_results(it, &[])?;
+            it.status(SEARCH).never_shows("trouble", || {
+                it.stall("demo-search-1")?;
+                check_results(it, &[])
+            })?;
             let failures = journal.failures()?;
             ensure!(
                 failures.len() <= 1,
                 "only a request in flight may time out: {failures:?}"
             );
-            it.status(SEARCH).lacks("trouble")?;
 
             let journal = journal.rest()?;
             it.stall("demo-leaf-0-1")?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-use super::retry::{eventually, within};
+use super::retry::{eventually, sample_during, within};
 use super::{NOTICED_WITHIN, Reader};
 
 /// Much shorter than the life of a finding, so that a false alarm cannot expire during the wait.
@@ -70,8 +70,27 @@ impl Status<'_> {
         Ok(())
     }
 
-    /// Expects that no finding has `text`. Findings about past events may remain.
-    pub(super) fn lacks(&self, text: &str) -> Result<()> {
+    /// Expects that no finding has `text` during `operation` or at its end. A single sighting is a failure.
+    pub(super) fn never_shows(
+        &self,
+        text: &str,
+        operation: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        // A frozen process has no status, so only the last reading must succeed.
+        let mut readings = sample_during(|| self.findings().unwrap_or_default(), operation)?;
+        readings.push(self.findings()?);
+        for findings in readings {
+            ensure!(
+                !findings.contains(text),
+                "the status of {} has shown `{text}`:\n{findings}",
+                self.process
+            );
+        }
+        Ok(())
+    }
+
+    /// Waits until no finding has `text`. Findings about past events may remain.
+    pub(super) fn clears(&self, text: &str) -> Result<()> {
         within(NOTICED_WITHIN, || {
             let findings = self.findings()?;
             ensure!(

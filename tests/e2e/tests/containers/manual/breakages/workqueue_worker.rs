@@ -169,7 +169,7 @@ fn deploy_of_a_join() -> Result<()> {
                 "cat data/packed/book.text data/packed/book.copy | xargs",
                 "1 2 3 1 2 3",
             )?;
-            it.status(QUEUE).lacks("dead")
+            it.status(QUEUE).clears("dead")
         },
     )
 }
@@ -189,7 +189,7 @@ fn replace() -> Result<()> {
             during_batch(it, "second", || {
                 it.replace("demo-worker-1", "demo_default", || Ok(()))
             })?;
-            it.status(QUEUE).lacks("trouble")
+            it.status(QUEUE).clears("trouble")
         },
     )
 }
@@ -270,8 +270,8 @@ fn full_disk() -> Result<()> {
                     it.status(QUEUE).shows("trouble: disk...is full")
                 })
             })?;
-            it.status(WORKER).lacks("cannot run commands")?;
-            it.status(QUEUE).lacks("trouble: disk")
+            it.status(WORKER).clears("cannot run commands")?;
+            it.status(QUEUE).clears("trouble: disk")
         },
     )
 }
@@ -292,7 +292,7 @@ fn new_secret() -> Result<()> {
                 it.status(WORKER).shows("trouble...token")?;
                 it.run("cp queue/tokens worker/")
             })?;
-            it.status(WORKER).lacks("trouble")?;
+            it.status(WORKER).clears("trouble")?;
             check_each_ran_once(it, 1)
         },
     )
