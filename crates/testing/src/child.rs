@@ -49,17 +49,29 @@ struct State {
 /// variable is set. So tests can run with the binaries of a release.
 #[must_use]
 pub fn program_under_test(built: &Path) -> PathBuf {
-    match (std::env::var_os("TEST_BINARIES"), built.file_name()) {
-        (Some(dir), Some(name)) => {
-            let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-            root.join(dir).join(name)
-        }
+    match (other_binaries(), built.file_name()) {
+        (Some(dir), Some(name)) => dir.join(name),
         _ => built.to_owned(),
     }
 }
 
+/// The directory `TEST_BINARIES`, if this variable is set. A relative path starts at the root of the workspace.
+#[must_use]
+pub fn other_binaries() -> Option<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    std::env::var_os("TEST_BINARIES").map(|dir| root.join(dir))
+}
+
+/// Whether cargo has built this binary together with the running test, which is in the directory `deps` beside it.
+fn is_built_with_test(program: &Path) -> bool {
+    let test = std::env::current_exe().unwrap_or_default();
+    let deps = program.with_file_name("deps").canonicalize();
+    deps.is_ok_and(|deps| test.parent() == Some(&deps))
+}
+
 /// Creates a command with an empty environment. SIGHUP, SIGINT, SIGQUIT and SIGTERM have their default
 /// effect on it, even if the test itself ignores them. A program without a directory is a [need](needs) of the test.
+/// One of our binaries is replaced as described in [`program_under_test`].
 pub fn command(program: impl AsRef<OsStr>, args: &[impl AsRef<OsStr>]) -> Command {
     signals::start_programs_with_defaults();
     let mut command = Command::new(locate(program.as_ref()));
@@ -70,6 +82,9 @@ pub fn command(program: impl AsRef<OsStr>, args: &[impl AsRef<OsStr>]) -> Comman
 /// Without `PATH`, only the programs in `/usr/bin` are found by name. They are preferred, because the shims of version
 /// managers need the environment.
 fn locate(program: &OsStr) -> PathBuf {
+    if is_built_with_test(program.as_ref()) {
+        return program_under_test(program.as_ref());
+    }
     let name = program.to_string_lossy();
     if name.contains('/') || Path::new("/usr/bin").join(program).exists() {
         return program.into();
@@ -85,10 +100,7 @@ pub fn image(binary: &str, args: &[&str]) -> Command {
         "--probe-addr=127.0.0.1:0",
         "--admin-addr=127.0.0.1:0",
     ];
-    command(
-        program_under_test(binary.as_ref()),
-        &[&flags, args].concat(),
-    )
+    command(binary, &[&flags, args].concat())
 }
 
 /// Creates a command that starts `inner` through a wrapper, such as `prlimit --nofile=64`. The wrapper

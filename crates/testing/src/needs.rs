@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::skip;
+use crate::{child, skip};
 
 /// The reason for skipping a test that creates namespaces.
 pub const NO_NAMESPACES: &str = "this user may not create namespaces";
@@ -35,6 +35,14 @@ pub fn program(name: &str) -> PathBuf {
 #[must_use]
 pub fn command(name: &str) -> Command {
     Command::new(program(name))
+}
+
+/// Asks for binaries that read the `TEST_*` switches, which only debug builds do. The binaries in `TEST_BINARIES` count
+/// as release builds.
+pub fn debug_build() {
+    if !cfg!(debug_assertions) || child::other_binaries().is_some() {
+        skip::now("only a debug build reads the TEST_* switches");
+    }
 }
 
 /// Asks for a file or directory that this package installs.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::{http, wait};
+use crate::{http, needs, wait};
 
 /// The variables with which a scene starts its image, so that findings about events expire within a test.
 pub const VARIABLES: [(&str, &str); 2] = [
@@ -48,6 +48,7 @@ pub struct Fault<S> {
 /// # Panics
 /// The level is not `ok` in the healthy run or after a repair, or is `ok` during a fault.
 pub fn check<S: Scene>(start: fn() -> S, faults: &[Fault<S>]) {
+    needs::debug_build();
     std::thread::scope(|scope| {
         for fault in faults {
             let thread = std::thread::Builder::new().name(fault.name.to_owned());

@@ -39,3 +39,9 @@ pub fn root() -> PathBuf {
         .expect("the crate is two directories below the root")
         .to_path_buf()
 }
+
+/// The directory from which the images under test were built: `TEST_BINARIES`, or else `dist/`.
+#[must_use]
+pub fn binaries() -> PathBuf {
+    testing::child::other_binaries().unwrap_or_else(|| root().join("dist"))
+}

@@ -182,6 +182,7 @@ fn reply_log_and_status_name_the_key_that_allows_a_command() {
 
 #[test]
 fn rejected_memcached_requests_are_warnings_that_expire() {
+    testing::needs::debug_build();
     let servers = [Server::memcached(&[])];
     let port = free_port();
     let proxy = Proxy::with_variables(&config(port, "", &servers), &VARIABLES);
@@ -206,6 +207,7 @@ fn rejected_memcached_requests_are_warnings_that_expire() {
 
 #[test]
 fn a_recovered_server_is_ok_without_further_requests() {
+    testing::needs::debug_build();
     let mut cache = Cache::start();
     cache.servers[0].kill();
     for _ in 0..3 {

@@ -32,6 +32,7 @@ fn a_changed_configuration_asks_for_a_restart_and_the_program_stays_ready() {
 
 #[test]
 fn a_save_that_is_missing_is_in_the_termination_message() {
+    testing::needs::debug_build();
     let after_exit = "--save-after-exit=exec:true";
     for (hook, end, expected) in [
         (after_exit, Signal::SIGTERM, None),

@@ -25,6 +25,7 @@ fn archive() -> (Rig, String) {
 
 #[test]
 fn batches_change_no_result() {
+    testing::needs::debug_build();
     let (rig, text) = archive();
     let logs = rig.logs().display().to_string();
     let commands: [&[&str]; 6] = [

@@ -185,6 +185,7 @@ fn a_log_gets_the_zone_of_the_entry_that_has_saved_it() {
 
 #[test]
 fn a_trace_stays_whole_across_objects_and_partitions() {
+    testing::needs::debug_build();
     let frames = "\tat shop.Orders.book(Orders.java:4)\n".repeat(100);
     let text = format!(
         "{} ERROR\n{frames}DETAIL: a row\n{frames}{} INFO\n",

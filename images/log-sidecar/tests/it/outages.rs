@@ -115,6 +115,7 @@ fn a_hanging_probe_is_repeated_within_the_grace_period() {
 
 /// The kubelet may kill a sidecar at any moment of its stop, so the termination message must be true all the time.
 fn stop_as_a_sidecar_of_a_pod(outage: &Outage) {
+    testing::needs::debug_build();
     let file = tempfile::NamedTempFile::new().unwrap();
     let path = file.path().to_str().unwrap();
     let rig = outage

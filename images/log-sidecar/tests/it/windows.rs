@@ -176,6 +176,7 @@ fn ten_minutes_of_thirty_days_download_at_most_a_tenth() {
 
 #[test]
 fn skipping_objects_changes_no_output() {
+    testing::needs::debug_build();
     let trace = |lines| "\tat org.example.Main.main(Main.java:1)\n".repeat(lines);
     let two_clocks: String = (0..12)
         .map(|minute| log(700..701) + &log(4 * DAY + minute..4 * DAY + minute + 1))
@@ -261,6 +262,7 @@ fn cold_objects_before_the_window_are_not_read() {
 
 #[test]
 fn a_missing_object_is_damage_unless_it_came_before_the_window() {
+    testing::needs::debug_build();
     for (first_upload, is_large) in [(0, false), (DAY, false), (0, true)] {
         let (mut rig, bucket) = archive(&log(0..DAY), false, first_upload);
         if is_large {

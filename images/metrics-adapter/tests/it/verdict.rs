@@ -173,6 +173,7 @@ fn a_pulled_input_does_not_hide_that_statsd_is_silent() {
 
 #[test]
 fn a_relay_is_ok_again_after_an_outage() {
+    testing::needs::debug_build();
     let target = free_address();
     let (adapter, _dir) = start(&format!("{{{STATSD}, relay: 'tcp://{target}'}}"));
     let level_after_a_line = || {

@@ -73,6 +73,7 @@ fn idle_clients_are_not_ready_between_the_update_of_the_queue_and_their_own() {
 
 #[test]
 fn a_queue_saves_before_it_waits_for_its_commands_and_says_so() {
+    testing::needs::debug_build();
     let mut served = Served::new("stages: {wait: {run: [sleep, '600']}}");
     served.dir.write("message", "");
     let message = served.dir.path("message");

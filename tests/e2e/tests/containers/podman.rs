@@ -22,7 +22,7 @@ cp "$(command -v busybox)" "$DIR/bin/"
 for name in sh cp mkdir mv rm; do ln -s busybox "$DIR/bin/$name"; done
 printf '#!/bin/sh\nmkdir -p dist/images target && cp -a "/images/$3" dist/images/\n' > "$DIR/bin/cargo"
 chmod +x "$DIR/bin/cargo"
-tar -cf "$DIR/rust.tar" --owner=0 --group=0 -C dist images -C "$DIR" bin
+tar -cf "$DIR/rust.tar" --owner=0 --group=0 -C "$BINARIES" images -C "$DIR" bin
 for engine in podman docker; do $engine import --change "LABEL test=$NAME" "$DIR/rust.tar" "$NAME/rust"; done
 "#;
 /// The label finds the images that Docker's legacy builder keeps of the stage `build`.
@@ -70,6 +70,7 @@ impl Engines {
         let output = needs::command("bash")
             .args(["-eo", "pipefail", "-c", &format!("{PRELUDE}{script}")])
             .env("DIR", self.dir.path())
+            .env("BINARIES", e2e::binaries())
             .env("NAME", format!("localhost/builders-{}", std::process::id()))
             .current_dir(root())
             .output()?;

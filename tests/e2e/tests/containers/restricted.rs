@@ -33,7 +33,7 @@ fn every_image_responds_on_every_route_and_stops_cleanly() -> Result<()> {
 
     let wrapped = format!(
         "docker run --mount type=bind,source={},target=/init {} /init --exit-map 143=0 -- sleep 600",
-        root().join("dist/container-init").display(),
+        e2e::binaries().join("container-init").display(),
         python_image()
     );
     run_restricted(&wrapped, 9672).context("container-init")

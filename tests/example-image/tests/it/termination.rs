@@ -23,6 +23,7 @@ impl Pod {
     }
 
     fn variables(&self) -> [(&str, &str); 3] {
+        testing::needs::debug_build();
         let dir = self.dir.path().to_str().unwrap();
         [
             ("KUBERNETES_SERVICE_HOST", "127.0.0.1"),

@@ -63,6 +63,7 @@ fn window(rig: &Rig, since: i64, until: i64) -> (String, String) {
 
 #[test]
 fn windows_are_complete_through_rotations_quiet_times_and_the_end_of_summer_time() {
+    testing::needs::debug_build();
     let mut rng = Rng::from_environment();
     let rig = Rig::new("cut: {raw: 1KiB}\ngrace: 2m");
     configure(&rig, |_, format| right_keys("Europe/Berlin", format));

@@ -223,7 +223,7 @@ impl System {
 
     /// A command for the binary that `cargo xtask e2e` has put into an image. Spaces separate the arguments.
     fn command(&self, image: &str, args: &str) -> Command {
-        let program = child::program_under_test(&e2e::root().join("dist").join(image));
+        let program = e2e::binaries().join(image);
         let args: Vec<&str> = args.split(' ').collect();
         let mut command = child::command(program, &args);
         command.env("PATH", "/usr/local/bin:/usr/bin:/bin");
