@@ -20,146 +20,140 @@ struct Run {
     repetitions: u32,
     /// Variable that sets the size of a test, and its value.
     amount: (&'static str, &'static str),
-    /// Arguments of cargo, separated by spaces.
-    cargo: &'static str,
+    /// Arguments of nextest, separated by spaces. With `--release`, they must leave out the tests that need a debug build.
+    tests: &'static str,
 }
 
 /// The script that boots a virtual machine and tests binaries in it.
 const VIRTUAL_MACHINE: &str = "tests/vm/run.sh";
 
-const RUNS: [Run; 22] = [
+const RUNS: [Run; 21] = [
     Run {
         image: "ambassador-proxy",
         repetitions: 3,
         amount: SEEDS,
-        cargo: "test --release -p routing --lib simulat",
+        tests: "--release -p routing --lib simulat",
     },
     Run {
         image: "ambassador-proxy",
         repetitions: 1,
         amount: CASES,
-        cargo: "test --release -p ambassador-proxy -p cache-pools -p cache-protocol -p routing --lib",
-    },
-    Run {
-        image: "ambassador-proxy",
-        repetitions: 1,
-        amount: CASES,
-        cargo: "xtask bench ambassador-proxy --soak 10",
+        tests: "--release -p ambassador-proxy -p cache-pools -p cache-protocol -p routing --lib",
     },
     Run {
         image: "leader-elector",
         repetitions: 3,
         amount: SEEDS,
-        cargo: "test --release -p raft-leases --lib simulation",
+        tests: "--release -p raft-leases --lib simulation",
     },
     Run {
         image: "leader-elector",
         repetitions: 1,
         amount: CASES,
-        cargo: "test --release -p raft-leases --lib",
+        tests: "--release -p raft-leases --lib",
     },
     Run {
         image: "log-sidecar",
         repetitions: 1,
         amount: ("TEST_SEEDS", "10000"),
-        cargo: "test --release -p tailing --lib simulation",
+        tests: "--release -p tailing --lib simulation",
     },
     Run {
         image: "log-sidecar",
         repetitions: 1,
         amount: KILLS,
-        cargo: "test --release -p log-sidecar --test it crashes",
+        tests: "--release -p log-sidecar --test it crashes",
     },
     Run {
         image: "log-sidecar",
         repetitions: 1,
         amount: SECONDS,
-        cargo: "test --release -p log-sidecar --test it outage",
+        tests: "--release -p log-sidecar --test it rotations_during_an_outage",
     },
     Run {
         image: "log-sidecar",
         repetitions: 1,
         amount: THOROUGH,
-        cargo: "test --release -p log-sidecar --test it matrix",
+        tests: "--release -p log-sidecar --test it matrix",
     },
     Run {
         image: "metrics-adapter",
         repetitions: 1,
         amount: CASES,
-        cargo: "test --release -p metrics-adapter --lib",
+        tests: "--release -p metrics-adapter --lib",
     },
     Run {
         image: "metrics-adapter",
         repetitions: 1,
         amount: CASES,
-        cargo: "test --release -p statsd --lib",
+        tests: "--release -p statsd --lib",
     },
     Run {
         image: "scatter-gather",
         repetitions: 3,
         amount: SEEDS,
-        cargo: "test --release -p gathering --lib chaos",
+        tests: "--release -p gathering --lib chaos",
     },
     Run {
         image: "workqueue-worker",
         repetitions: 3,
         amount: SEEDS,
-        cargo: "test --release -p queue --lib everything",
+        tests: "--release -p queue --lib everything",
     },
     Run {
         image: "workqueue-worker",
         repetitions: 1,
         amount: GIGABYTES,
-        cargo: "test --release -p workqueue-worker --test it gigabytes",
+        tests: "--release -p workqueue-worker --test it all_output_is_passed_on_and_costs_little_memory",
     },
     Run {
         image: "workqueue-worker",
         repetitions: 1,
         amount: ("TEST_SEEDS", "500"),
-        cargo: "test --release -p workqueue-worker --test it reruns::",
+        tests: "--release -p workqueue-worker --test it reruns::",
     },
     Run {
         image: "ambassador-proxy",
         repetitions: 1,
         amount: THOROUGH,
-        cargo: "test --release -p ambassador-proxy --test it",
+        tests: "--release -p ambassador-proxy --test it -- --skip verdict::",
     },
     Run {
         image: "metrics-adapter",
         repetitions: 1,
         amount: THOROUGH,
-        cargo: "test --release -p metrics-adapter -p jmx --lib --test it",
+        tests: "--release -p metrics-adapter -p jmx --lib --test it -- --skip verdict::",
     },
     Run {
         image: "scatter-gather",
         repetitions: 1,
         amount: FEW_SEEDS,
-        cargo: "test --release -p gathering --lib gather::simulation",
+        tests: "--release -p gathering --lib gather::simulation",
     },
     Run {
         image: "workqueue-worker",
         repetitions: 1,
         amount: FEW_SEEDS,
-        cargo: "test --release -p queue -p queue-store -p command-quoting -p workqueue-worker --lib -- --include-ignored",
+        tests: "--release -p queue -p queue-store -p command-quoting -p workqueue-worker --lib --run-ignored=all",
     },
     Run {
         image: "leader-elector",
         repetitions: 1,
         amount: THOROUGH,
-        cargo: "test --release -p leader-elector --test it management::",
+        tests: "--release -p leader-elector --test it management::",
     },
     // The document search and the overload tests need all images. They count for container-init, which holds their pods.
     Run {
         image: "container-init",
         repetitions: 1,
         amount: CHAOS,
-        cargo: "test -p e2e --test containers document_search::soak -- --nocapture",
+        tests: "-p e2e --test containers document_search::soak --no-capture",
     },
     Run {
         image: "container-init",
         repetitions: 1,
         amount: THOROUGH,
-        cargo: "test -p e2e --test containers overload:: -- --nocapture --test-threads 1",
+        tests: "-p e2e --test containers overload:: --no-capture",
     },
 ];
 /// Number of seeds for a simulation, beginning with `TEST_SEED`.
@@ -224,10 +218,19 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         for _ in 0..run.repetitions {
             // The shift leaves room for the seeds that follow the first one.
             let seed = RandomState::new().build_hasher().finish() >> 16;
-            let (variable, value) = run.amount;
-            let name = format!("TEST_SEED={seed} {variable}={value} cargo {}", run.cargo);
-            steps.run(&name, || run.start(seed));
+            run.start(&mut steps, seed);
         }
+    }
+    if images.iter().any(|image| image == "ambassador-proxy") {
+        steps.run("the proxy under load", || {
+            run_command(&mut cargo(&[
+                "xtask",
+                "bench",
+                "ambassador-proxy",
+                "--soak",
+                "10",
+            ]))
+        });
     }
     Ok(steps.finish())
 }
@@ -281,11 +284,18 @@ fn test_shipped_binaries(steps: &mut Steps, images: &[String]) {
 
 impl Run {
     /// Runs the tests once, with this seed as the first one.
-    fn start(&self, seed: u64) -> Result<()> {
+    fn start(&self, steps: &mut Steps, seed: u64) {
         let (variable, value) = self.amount;
-        let arguments: Vec<&str> = self.cargo.split(' ').collect();
-        let mut test = cargo(&arguments);
-        test.env("TEST_SEED", seed.to_string()).env(variable, value);
-        run_command(&mut test)
+        let mut tests = Nextest::new("soak", self.tests.split(' ').map(String::from).collect());
+        tests.variables = vec![
+            ("TEST_SEED", seed.to_string()),
+            (variable, value.to_owned()),
+        ];
+
+        let name = format!(
+            "TEST_SEED={seed} {variable}={value} cargo nextest run -P soak {}",
+            self.tests
+        );
+        tests.run_step(steps, &name, &[]);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use testing::skip;
@@ -66,6 +66,7 @@ enum Outcome<'a> {
 // === impl Report ===
 
 impl Report {
+    /// Fails if no test has run, so that a stale filter cannot pass.
     pub(super) fn parse(junit: &str) -> Result<Self> {
         let junit: Junit =
             quick_xml::de::from_str(junit).context("cannot parse the JUnit report of nextest")?;
@@ -73,6 +74,10 @@ impl Report {
         for suite in junit.testsuite {
             cases.extend(suite.testcase);
         }
+        ensure!(
+            !cases.is_empty(),
+            "the selection has no test; correct its filter"
+        );
         cases.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
         Ok(Self(cases))
     }
@@ -215,6 +220,14 @@ impl Case {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_empty_selection_is_an_error() {
+        let error = Report::parse(r#"<testsuites tests="0"></testsuites>"#)
+            .err()
+            .unwrap();
+        assert!(error.to_string().contains("has no test"), "{error}");
+    }
 
     #[test]
     fn a_failed_test_is_listed_with_its_panic() {
