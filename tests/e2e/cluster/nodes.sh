@@ -55,6 +55,10 @@ END
 # Runs on the first node: enters cgroups and namespaces for the new node.
 do_enter() {
     local options point
+    # With cgroup v2, no process can enter the cgroup of a killed node, because it passes controllers to its children.
+    if [ -e "/sys/fs/cgroup/$NAME/cgroup.subtree_control" ]; then
+        wait_for 50 "the processes of the killed $NAME to exit" find "/sys/fs/cgroup/$NAME" -depth -type d -exec rmdir {} +
+    fi
     while read -r _ options point _; do
         mkdir -p "$point/$NAME"
         if [ "$options" = cpuset ]; then
