@@ -14,7 +14,7 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - id: list
         working-directory: images
         run: echo "names=$(jq -cn '$ARGS.positional' --args -- *)" >> "$GITHUB_OUTPUT"
@@ -30,7 +30,7 @@ jobs:
     env:
       IMAGE: ${{ matrix.image }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # `compat` builds released commits.
           fetch-depth: 0
@@ -52,7 +52,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - uses: ./.github/actions/prepare
         with:
           cache: containers
@@ -60,11 +60,29 @@ jobs:
       - name: Let the cache read what root has built
         run: sudo chown -R "$USER" target ~/.cargo
 
+  fresh:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v6
+      - uses: ./.github/actions/prepare
+        with:
+          cache: fresh
+      # mmdebstrap needs the keys of Debian 13, which are newer than the runner's package of them.
+      - name: Install Debian's archive keys
+        run: |
+          sudo apt-get update && sudo apt-get install -y debian-archive-keyring
+          docker run --rm debian:13 cat /usr/share/keyrings/debian-archive-keyring.gpg > "$RUNNER_TEMP/debian.gpg"
+          sudo cp "$RUNNER_TEMP/debian.gpg" /usr/share/keyrings/debian-archive-keyring.gpg
+      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask fresh
+      - name: Let the cache read what root has built
+        run: sudo chown -R "$USER" target ~/.cargo
+
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install
       # The version is not pinned, because an old one may be unable to read new advisories.
       - run: cargo install --locked cargo-deny
@@ -74,13 +92,13 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install
       - run: cargo xtask fuzz --seconds 300
         env:
           CARGO_PROFILE_DEV_OPT_LEVEL: 1
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: fuzz-results
           path: target/fuzz/results
@@ -89,7 +107,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install && rustup target add aarch64-unknown-linux-gnu
       - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       - run: cargo build --locked --bins --target aarch64-unknown-linux-gnu

@@ -10,6 +10,9 @@ runs:
     # A runner promises 14 GB, which the builds and the images exceed.
     - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup /opt/hostedtoolcache/CodeQL
       shell: bash
+    # Some tests start the binaries as another user or in a user namespace, and so cannot enter a private directory.
+    - run: chmod o+x "$HOME"
+      shell: bash
     # The Kubernetes node needs this module, which newer versions of Docker do not load.
     - run: sudo modprobe br_netfilter
       shell: bash
@@ -20,6 +23,6 @@ runs:
       with:
         shared-key: ${{ inputs.cache }}
     # Provides Kubernetes, Helm, Compose and cargo-nextest.
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
