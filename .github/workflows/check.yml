@@ -4,8 +4,6 @@ on:
   push:
     branches: [main]
   pull_request:
-  # The `release` workflow calls this one before it publishes anything.
-  workflow_call:
 
 permissions:
   contents: read
@@ -23,7 +21,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - uses: ./.github/actions/prepare
         with:
           cache: ${{ matrix.cache }}

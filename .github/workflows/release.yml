@@ -1,6 +1,5 @@
-# Builds and publishes a release when a tag such as v0.1.0 is pushed. Nothing is pushed before CI, `gate`, `compat`
-# and a dry run have passed, and the tag must match the version in Cargo.toml. To try it locally without publishing,
-# run: cargo xtask release --dry-run
+# Publishes a release when a tag such as v0.1.0 is pushed. The jobs share the steps of `cargo xtask release-check`.
+# Only `build` compiles the shipped binaries, and `publish` refuses them unless every step has passed with their digests.
 name: release
 on:
   push:
@@ -12,64 +11,105 @@ permissions:
   contents: read
 
 jobs:
-  check:
-    uses: ./.github/workflows/check.yml
-
-  images:
-    runs-on: ubuntu-24.04
-    outputs:
-      names: ${{ steps.list.outputs.names }}
-    steps:
-      - uses: actions/checkout@v4
-      - id: list
-        working-directory: images
-        run: echo "names=$(jq -cn '$ARGS.positional' --args -- *)" >> "$GITHUB_OUTPUT"
-
-  gate:
-    needs: images
+  build:
     strategy:
       fail-fast: false
       matrix:
-        image: ${{ fromJSON(needs.images.outputs.names) }}
-        task: [gate, compat]
+        include:
+          - {name: x86_64, steps: build-x86_64 reproduce}
+          - {name: aarch64, steps: build-aarch64}
     runs-on: ubuntu-24.04
     timeout-minutes: 120
-    env:
-      IMAGE: ${{ matrix.image }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
+      - uses: ./.github/actions/prepare
+        with:
+          cache: ${{ matrix.name }}
+      - if: matrix.name == 'aarch64'
+        run: |
+          rustup target add aarch64-unknown-linux-gnu
+          sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+      - uses: ./.github/actions/release-check
+        with:
+          name: ${{ matrix.name }}
+          steps: ${{ matrix.steps }}
+      # An artifact does not keep the permissions of its files.
+      - run: tar --create --file "$RUNNER_TEMP/${{ matrix.name }}.tar" dist/candidate
+      - uses: actions/upload-artifact@v7
+        with:
+          name: candidate-${{ matrix.name }}
+          path: ${{ runner.temp }}/${{ matrix.name }}.tar
+          overwrite: true
+
+  test-debug-builds:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {name: test, steps: ci-cargo-test ci-test}
+          - {name: lint, steps: ci-lint}
+          - {name: containers, steps: ci-e2e ci-kubernetes}
+          - {name: compat, steps: compat-1 compat-2}
+          - {name: slow, steps: gate-slow gate-sweeps}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v6
         with:
           # `compat` builds released commits.
           fetch-depth: 0
       - uses: ./.github/actions/prepare
         with:
-          cache: ${{ matrix.task }}
-      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask ${{ matrix.task }} "$IMAGE"
-      - name: Let the cache read what root has built
-        run: sudo chown -R "$USER" target ~/.cargo
+          cache: ${{ matrix.name }}
+      - uses: ./.github/actions/release-check
+        with:
+          name: ${{ matrix.name }}
+          steps: ${{ matrix.steps }}
 
-  dry-run:
+  test-candidate:
+    needs: build
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {name: gate, steps: gate-binaries gate-images gate-routine}
+          - {name: kubernetes, steps: kubernetes-1 kubernetes-2}
+          - {name: dry-run, steps: dry-run}
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
+        with:
+          # `cargo install --git` cannot fetch from a shallow clone.
+          fetch-depth: 0
       - uses: ./.github/actions/prepare
         with:
-          cache: dry-run
-      - run: rustup target add aarch64-unknown-linux-gnu
-      - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static
-      # The dry run then compiles in the Rust image that users get, and builds no stand-in.
-      - run: docker pull "$(sed -n 's/^ARG RUST_IMAGE=//p' Dockerfile.build)"
-      # The tests install packages and start a second Docker engine, so they need root.
-      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask release --dry-run ${TAG:+--tag "$TAG"}
-        env:
-          TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
-      - name: Let the cache read what root has built
-        run: sudo chown -R "$USER" target ~/.cargo
+          cache: ${{ matrix.name }}
+      - uses: ./.github/actions/candidate
+      # With the Rust image that users get, the dry run builds no stand-in.
+      - if: matrix.name == 'dry-run'
+        run: |
+          sudo apt-get update && sudo apt-get install -y qemu-user-static
+          docker pull "$(sed -n 's/^ARG RUST_IMAGE=//p' Dockerfile.build)"
+      - uses: ./.github/actions/release-check
+        with:
+          name: ${{ matrix.name }}
+          steps: ${{ matrix.steps }}
+
+  summary:
+    if: ${{ !cancelled() }}
+    needs: [test-debug-builds, test-candidate]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6
+      - uses: ./.github/actions/candidate
+      - run: rustup toolchain install
+      - run: cargo xtask release-check --status
 
   publish:
     if: github.event_name == 'push'
-    needs: [check, gate, dry-run]
+    needs: summary
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:
@@ -80,15 +120,15 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: sigstore/cosign-installer@v3
-      - uses: docker/login-action@v3
+      - uses: actions/checkout@v6
+      - uses: sigstore/cosign-installer@v4.1.2
+      - uses: docker/login-action@v4
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
           password: ${{ github.token }}
-      - run: rustup toolchain install && rustup target add aarch64-unknown-linux-gnu
-      - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+      - uses: ./.github/actions/candidate
+      - run: rustup toolchain install
       # Image names must be lower case.
       - run: >-
           cargo xtask release --tag "$GITHUB_REF_NAME" --registry "ghcr.io/${GITHUB_REPOSITORY,,}"

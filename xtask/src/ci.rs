@@ -12,7 +12,7 @@ use crate::steps::Steps;
 use crate::test::run_cargo_test;
 
 /// The commands of xtask that check everything that `cargo test` does not.
-const COMPLETE: [&str; 4] = ["test --remaining", "lint", "e2e", "kubernetes --short"];
+pub(crate) const COMPLETE: [&str; 4] = ["test --remaining", "lint", "e2e", "kubernetes --short"];
 
 #[derive(clap::Args)]
 pub(crate) struct Args {

@@ -16,7 +16,7 @@ mod selection;
 use anyhow::Result;
 
 use self::checkout::Checkout;
-use crate::nextest::Nextest;
+use crate::nextest::{Nextest, Shard};
 use crate::process::chosen_images;
 use crate::steps::Steps;
 use crate::{dist, setup};
@@ -35,6 +35,9 @@ pub(crate) struct Args {
     /// Run only the old tests whose names contain this text.
     #[arg(long, value_name = "TEXT")]
     only: Option<String>,
+    /// Run only this part of the old tests. The last part includes the upgrades of leader-elector.
+    #[arg(long, value_name = "N/COUNT", default_value = "1/1")]
+    shard: Shard,
 }
 
 /// Returns whether all tests passed, apart from the listed exceptions.
@@ -60,13 +63,15 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     let Some(mut nextest) = nextest else {
         return Ok(steps.finish());
     };
+    nextest.arguments.push(args.shard.argument());
     nextest.arguments.extend(args.only.clone());
     let may_fail: Vec<&str> = exceptions.keys().map(String::as_str).collect();
     let report = nextest.run_step(&mut steps, "tests", &may_fail);
 
-    if args.only.is_none() && images.iter().any(|image| image == ELECTOR) {
-        test_upgrade(&mut steps, &release);
-        test_upgrade(&mut steps, &Checkout::of(FIRST_RELEASE)?);
+    let has_upgrades = args.only.is_none() && args.shard.is_last();
+    if has_upgrades && images.iter().any(|image| image == ELECTOR) {
+        test_upgrade(&mut steps, &release, &images);
+        test_upgrade(&mut steps, &Checkout::of(FIRST_RELEASE)?, &images);
     }
     let is_success = steps.finish();
 
@@ -87,20 +92,19 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
 }
 
 /// Replaces the members of a running leader-elector cluster by today's binary, and back.
-fn test_upgrade(steps: &mut Steps, from: &Checkout) {
+fn test_upgrade(steps: &mut Steps, from: &Checkout, images: &[String]) {
     let name = format!("{ELECTOR} of {}, for upgrade.rs", from.commit);
     let Some(old_binary) = steps.run(&name, || from.binary(ELECTOR)) else {
         return;
     };
-    let arguments = [
-        "--package",
-        ELECTOR,
-        "--features",
-        UPGRADE_FEATURE,
-        "--test=it",
-        "upgrade::",
+    let mut arguments = vec![
+        format!("--features={UPGRADE_FEATURE}"),
+        "--test=it".to_owned(),
+        format!("--filterset=package(={ELECTOR}) & test(/^upgrade::/)"),
     ];
-    let mut nextest = Nextest::new("default", arguments.map(String::from).into());
+    // Another set of packages would compile the dependencies again, with other features.
+    arguments.extend(images.iter().map(|image| format!("--package={image}")));
+    let mut nextest = Nextest::new("default", arguments);
     nextest.variables = vec![("OLD_LEADER_ELECTOR", old_binary.display().to_string())];
     nextest.run(steps);
 }

@@ -11,6 +11,7 @@ mod crates;
 mod libraries;
 mod licences;
 mod materials;
+mod output;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -24,14 +25,15 @@ use object::read::elf::{FileHeader as _, ProgramHeader as _};
 use self::contents::Contents;
 use self::crates::{Build, Crate};
 use self::libraries::Libraries;
+pub(crate) use self::output::Output;
 use crate::process::{
-    all_images, cargo, cargo_home, chosen_images, command, revision, run as run_command,
+    all_images, cargo, cargo_home, chosen_images, command, output_of, revision, run as run_command,
     run_quietly,
 };
 use crate::release::target::Target;
 
 /// Variable that gives the binaries the commit of the build.
-const COMMIT: &str = "BUILD_GIT_COMMIT";
+pub(crate) const COMMIT: &str = "BUILD_GIT_COMMIT";
 /// The time that C sources such as mimalloc embed. Any constant makes builds reproducible. The commit's time would
 /// rebuild all C libraries and their dependents after each commit.
 const BUILD_TIME: &str = "1798839053";
@@ -58,39 +60,34 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
 /// Builds the binaries of these images for this machine, and copies them to `dist/`.
 pub(crate) fn build(images: &[String], profile: &str) -> Result<()> {
-    let missing = build_for(images, profile, &Target::of_this_machine()?)?;
-    for work in missing {
-        println!("warning: the images lack the licence text of {work}");
-    }
+    let output = Output::local(Target::of_this_machine()?);
+    warn_about_licences(&build_into(&output, images, profile)?);
     Ok(())
 }
 
-/// The directory with the binaries for an architecture. Those directly in `dist/` always run on this machine.
-pub(crate) fn dir(target: &Target) -> PathBuf {
-    let dist = e2e::root().join("dist");
-    if target.is_this_machine() {
-        dist
-    } else {
-        dist.join(target.arch)
+/// Names the works whose licence texts a build has not found.
+pub(crate) fn warn_about_licences(missing: &BTreeSet<String>) {
+    for work in missing {
+        println!("warning: the images lack the licence text of {work}");
     }
 }
 
-/// Builds the binaries of these images for an architecture, and puts them and the other files of the images into
-/// [`dir`]. Returns the works whose licence texts were not found.
-pub(crate) fn build_for(
+/// Builds the binaries of these images, and writes them and the other files of the images. Returns the works whose
+/// licence texts were not found.
+pub(crate) fn build_into(
+    output: &Output,
     images: &[String],
     profile: &str,
-    target: &Target,
 ) -> Result<BTreeSet<String>> {
+    let Output { target, dir } = output;
     for image in images {
-        Contents::of(image, target).check_sources()?;
+        Contents::of(image, output).check_sources()?;
     }
     compile(images, profile, target)?;
 
     let build = Build::of(&packages(images, profile)?, target)?;
     let libraries = Libraries::of(target)?;
-    let dir = dir(target);
-    fs::create_dir_all(&dir)
+    fs::create_dir_all(dir)
         .with_context(|| format!("cannot create the directory {}", dir.display()))?;
 
     let mut missing = BTreeSet::new();
@@ -107,9 +104,9 @@ pub(crate) fn build_for(
         let has_code_of = |name: &str| profile != TEST && crates::has_symbol_of(&bytes, name);
         let crates = build.crates_of(image, has_code_of)?;
 
-        let shipped = dir.join(image);
+        let shipped = output.binary(image);
         ship(image, &built, &shipped, &crates, profile, target)?;
-        let lacking = Contents::of(image, target).write(&shipped, &crates, &libraries);
+        let lacking = Contents::of(image, output).write(&shipped, &crates, &libraries);
         missing.extend(
             lacking.with_context(|| format!("cannot write the files for the image {image}"))?,
         );
@@ -149,8 +146,7 @@ fn compile(images: &[String], profile: &str, target: &Target) -> Result<()> {
         .env_remove("RUSTFLAGS")
         .env_remove("CARGO_ENCODED_RUSTFLAGS");
     // `/mgmt/v1/info` shows the commit. A build without Git can set the variable itself.
-    let is_set = std::env::var_os(COMMIT).is_some_and(|commit| !commit.is_empty());
-    if !is_set && profile != TEST {
+    if !is_commit_overridden() && profile != TEST {
         command.env(COMMIT, revision());
     }
     let triple = target.triple();
@@ -162,7 +158,7 @@ fn compile(images: &[String], profile: &str, target: &Target) -> Result<()> {
         command.env(format!("CC_{variable}"), compiler);
     }
     if profile == DIST {
-        command.args(["--config", &without_paths(&triple)]);
+        command.args(["--config", &without_paths(&triple)?]);
         command.env("SOURCE_DATE_EPOCH", BUILD_TIME);
     }
     for image in packages(images, profile)? {
@@ -213,11 +209,31 @@ fn ship(
     fs::rename(&part, shipped).with_context(|| format!("cannot write {}", shipped.display()))
 }
 
+/// Whether the environment chooses the commit that the binaries report.
+pub(crate) fn is_commit_overridden() -> bool {
+    std::env::var_os(COMMIT).is_some_and(|commit| !commit.is_empty())
+}
+
 /// Keeps the directories of this machine out of the binaries, so that all machines build equal ones.
-fn without_paths(triple: &str) -> String {
-    let dirs = [(e2e::root(), "/src"), (cargo_home(), "/cargo")];
+fn without_paths(triple: &str) -> Result<String> {
+    // If the component `rust-src` is installed, rustc names its files instead of those below `/rustc/COMMIT`.
+    let toolchain = PathBuf::from(output_of("rustc", &["--print", "sysroot"])?);
+    let version = output_of("rustc", &["--version", "--verbose"])?;
+    let commit = version
+        .lines()
+        .find_map(|line| line.strip_prefix("commit-hash: "))
+        .context("`rustc --version --verbose` prints no commit")?;
+
+    let dirs = [
+        (e2e::root(), "/src"),
+        (cargo_home(), "/cargo"),
+        (
+            toolchain.join("lib/rustlib/src/rust"),
+            &format!("/rustc/{commit}"),
+        ),
+    ];
     let flags = dirs.map(|(dir, name)| format!("'--remap-path-prefix={}={name}'", dir.display()));
-    format!("target.{triple}.rustflags=[{}]", flags.join(","))
+    Ok(format!("target.{triple}.rustflags=[{}]", flags.join(",")))
 }
 
 /// The directory in which cargo puts the binaries of a profile.

@@ -2,19 +2,24 @@
 //!
 //! Seeds and sizes are fixed, so that a rehearsal predicts the result of a tag. `soak` searches with random seeds.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use clap::ValueEnum;
 
+use crate::dist::Output;
 use crate::nextest::Nextest;
 use crate::process::{Selection, chosen_images};
+use crate::release::target::Target;
 use crate::steps::Steps;
 use crate::test::ALL_TARGETS;
-use crate::{dist, end_to_end, images, setup};
+use crate::{candidate, dist, end_to_end, images, setup};
 
 /// The integration tests that run the binaries in `TEST_BINARIES`.
 pub(crate) const OF_ANY_BUILD: &str =
     "binary(=it) & test(/^(behaviour|management|offered|released)::/)";
-/// All tests in containers but the long ones.
-const IN_CONTAINERS: &str = "--filterset=not test(/^(document_search::soak|overload)::/)";
+/// The tests in containers that only `soak` runs.
+const LONG: &str = "test(/^(document_search::soak|overload)::/)";
+/// The tests in containers that break a printed setup.
+const ROUTINE: &str = "test(/^manual::breakages::/)";
 
 /// Tests that run with more seeds or cases than in `ci`: the image, a filter of nextest, and a variable with its value.
 const SWEEPS: [(&str, &str, &str, u32); 7] = [
@@ -70,24 +75,88 @@ pub(crate) struct Args {
     /// Cargo profile of the images; see `cargo xtask dist --help`.
     #[arg(long, default_value = dist::DIST)]
     profile: String,
+    /// Run only this part. Can be given several times.
+    #[arg(long = "part", value_name = "PART", value_enum, default_values_t = Part::value_variants().to_vec())]
+    parts: Vec<Part>,
 }
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum Part {
+    /// The slow tests, with debug builds.
+    Slow,
+    /// The conformance tests and the compatibility records, with the shipped binaries.
+    Binaries,
+    /// The recipes and the manual's guides, with the shipped images.
+    Images,
+    /// The routine operations, with the shipped images.
+    Routine,
+    /// Simulations and property tests with more seeds, with debug builds.
+    Sweeps,
+}
+
+/// Tests, with the name of their step.
+type Run = (&'static str, Nextest);
 
 /// Runs all tests even after a failure. Returns whether they have passed.
 pub(crate) fn run(args: &Args) -> Result<bool> {
     let chosen = chosen_images(&args.images)?;
-    let (mut in_containers, needed) = end_to_end::tests_counted_for(&chosen)?;
-    in_containers
-        .arguments
-        .extend(["--ignore-default-filter", IN_CONTAINERS].map(String::from));
+    let mut steps = Steps::default();
+    let runs = steps.run("build", || {
+        setup::for_tests()?;
+        let mut runs = Vec::new();
+        for part in &args.parts {
+            runs.extend(prepare(*part, &chosen, &args.profile)?);
+        }
+        ensure!(!runs.is_empty(), "these images have no test in this part");
+        runs.iter().try_for_each(|(_, tests)| tests.build())?;
+        Ok(runs)
+    });
+    for (name, mut tests) in runs.unwrap_or_default() {
+        tests
+            .variables
+            .extend(["TEST_SEED", "PROPTEST_RNG_SEED"].map(|it| (it, "1".to_owned())));
+        tests.run_step(&mut steps, name, &[]);
+    }
+    Ok(steps.finish())
+}
 
-    let own = packages_of(&chosen);
-    let mut shipped = on_loopback(&format!("{own} & {OF_ANY_BUILD}"));
-    shipped.variables.push(("TEST_BINARIES", "dist".to_owned()));
-    let mut runs = vec![
-        ("slow tests", on_loopback(&format!("{own} & not default()"))),
-        ("shipped binaries", shipped),
-        ("shipped images", in_containers),
-    ];
+/// Provides the binaries or images that a part needs, and returns its tests.
+fn prepare(part: Part, chosen: &[String], profile: &str) -> Result<Vec<Run>> {
+    let own = packages_of(chosen);
+    let shipped = Output::of_release(Target::of_this_machine()?, profile);
+    let (name, mut tests) = match part {
+        Part::Slow => {
+            return Ok(vec![(
+                "slow tests",
+                on_loopback(&format!("{own} & not default()")),
+            )]);
+        }
+        Part::Sweeps => return Ok(sweeps(chosen)),
+        Part::Binaries => {
+            candidate::provide(&shipped, chosen, profile)?;
+            (
+                "shipped binaries",
+                on_loopback(&format!("{own} & {OF_ANY_BUILD}")),
+            )
+        }
+        Part::Images => {
+            setup::for_podman()?;
+            let filter = format!("not ({LONG} | {ROUTINE})");
+            ("shipped images", in_containers(chosen, profile, &filter)?)
+        }
+        Part::Routine => (
+            "routine operations",
+            in_containers(chosen, profile, ROUTINE)?,
+        ),
+    };
+    tests
+        .variables
+        .push(("TEST_BINARIES", shipped.dir.display().to_string()));
+    Ok(vec![(name, tests)])
+}
+
+fn sweeps(chosen: &[String]) -> Vec<Run> {
+    let mut runs = Vec::new();
     for (image, filter, variable, size) in SWEEPS {
         if chosen.iter().any(|it| it == image) {
             let mut sweep = on_loopback(filter);
@@ -95,23 +164,18 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
             runs.push((filter, sweep));
         }
     }
+    runs
+}
 
-    let mut steps = Steps::default();
-    steps.run("build", || {
-        end_to_end::prepare()?;
-        setup::for_podman()?;
-        images::build(&needed, &args.profile)?;
-        runs.iter().try_for_each(|(_, tests)| tests.build())
-    });
-    if !steps.has_failure() {
-        for (name, mut tests) in runs {
-            tests
-                .variables
-                .extend(["TEST_SEED", "PROPTEST_RNG_SEED"].map(|it| (it, "1".to_owned())));
-            tests.run_step(&mut steps, name, &[]);
-        }
-    }
-    Ok(steps.finish())
+/// Builds the images for the chosen images' tests in containers, and returns the tests that match a filter of nextest.
+fn in_containers(chosen: &[String], profile: &str, filter: &str) -> Result<Nextest> {
+    let (mut tests, needed) = end_to_end::tests_counted_for(chosen)?;
+    end_to_end::prepare()?;
+    images::build_as_released(&needed, profile)?;
+    tests
+        .arguments
+        .extend(["--ignore-default-filter", "--filterset", filter].map(String::from));
+    Ok(tests)
 }
 
 /// A filter of nextest for the crates of these images.

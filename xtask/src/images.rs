@@ -6,10 +6,11 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use e2e::docker;
 
+use crate::dist::Output;
 use crate::dist::contents::Contents;
 use crate::process::{chosen_images, command, revision, run_quietly};
 use crate::release::target::Target;
-use crate::{dist, stand_ins};
+use crate::{candidate, dist, stand_ins};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -46,11 +47,20 @@ pub(crate) fn build(images: &[String], profile: &str) -> Result<()> {
 /// Builds binaries and their images, with this tag.
 pub(crate) fn build_tagged(images: &[String], profile: &str, tag: &str) -> Result<()> {
     dist::build(images, profile)?;
+    build_all_from(&Output::local(Target::of_this_machine()?), images, tag)
+}
 
-    let target = Target::of_this_machine()?;
+/// Like [`build`], from the binaries that a release with this profile publishes.
+pub(crate) fn build_as_released(images: &[String], profile: &str) -> Result<()> {
+    let output = Output::of_release(Target::of_this_machine()?, profile);
+    dist::warn_about_licences(&candidate::provide(&output, images, profile)?);
+    build_all_from(&output, images, env!("CARGO_PKG_VERSION"))
+}
+
+fn build_all_from(output: &Output, images: &[String], tag: &str) -> Result<()> {
     // A build mostly waits for the engine.
     std::thread::scope(|scope| {
-        let start = |image| scope.spawn(move || build_local(image, tag, &target));
+        let start = |image| scope.spawn(move || build_local(image, tag, output));
         let builds: Vec<_> = images.iter().map(String::as_str).map(start).collect();
         builds
             .into_iter()
@@ -59,9 +69,9 @@ pub(crate) fn build_tagged(images: &[String], profile: &str, tag: &str) -> Resul
 }
 
 /// Builds an image for this machine, and prints its size.
-fn build_local(image: &str, tag: &str, target: &Target) -> Result<()> {
+fn build_local(image: &str, tag: &str, output: &Output) -> Result<()> {
     let name = format!("{image}:{tag}");
-    build_from_dist(image, target, &name, None)?;
+    build_from_dist(image, output, &name, None)?;
 
     let size = docker::docker(&["image", "inspect", "--format", "{{.Size}}", &name])?;
     println!("{name}: {:.1} MB", size.parse::<f64>()? / 1e6);
@@ -72,7 +82,7 @@ fn build_local(image: &str, tag: &str, target: &Target) -> Result<()> {
 /// repository, for the labels.
 pub(crate) fn build_from_dist(
     image: &str,
-    target: &Target,
+    output: &Output,
     name: &str,
     source: Option<&str>,
 ) -> Result<()> {
@@ -81,7 +91,7 @@ pub(crate) fn build_from_dist(
         build.arg(format!("--build-arg=SOURCE={source}"));
     }
     build.args(["--quiet", "--target=prebuilt"]);
-    run_quietly(build.arg(Contents::of(image, target).dir))
+    run_quietly(build.arg(Contents::of(image, output).dir))
 }
 
 /// The beginning of a `docker build` command for an image. The caller adds the context.

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use e2e::docker;
 use e2e::kubernetes::{Node, Started, USUAL_DNS_CACHE};
 
-use crate::nextest::Nextest;
+use crate::nextest::{Nextest, Shard};
 use crate::process::all_images;
 use crate::steps::Steps;
 use crate::{dist, images, setup, stand_ins};
@@ -17,6 +17,13 @@ pub(crate) struct Args {
     /// Fail if no node can run on this machine, instead of skipping the tests.
     #[arg(long)]
     require_node: bool,
+    /// Build all images with this Cargo profile, also with --short. `dist` tests the binaries that a release publishes
+    /// [default: test]
+    #[arg(long)]
+    profile: Option<String>,
+    /// Run only this part of the tests.
+    #[arg(long, value_name = "N/COUNT", default_value = "1/1")]
+    shard: Shard,
     /// Run only the tests whose names contain one of these strings.
     filters: Vec<String>,
 }
@@ -63,24 +70,25 @@ fn start_node(args: &Args) -> Result<Started> {
 /// Provides the images in Docker. Each test loads those that it needs into the node.
 fn provide_images(args: &Args) -> Result<()> {
     let mut images = all_images()?;
-    if args.short {
+    if !args.short {
+        stand_ins::provide(&e2e::main_containers::ALL)?;
+    } else if args.profile.is_none() {
         let version = env!("CARGO_PKG_VERSION");
         images.retain(|image| !docker::has_image(&format!("{image}:{version}")));
-    } else {
-        stand_ins::provide(&e2e::main_containers::ALL)?;
     }
 
     if images.is_empty() {
         println!("images: all found");
         return Ok(());
     }
-    images::build(&images, dist::TEST)
+    images::build_as_released(&images, args.profile.as_deref().unwrap_or(dist::TEST))
 }
 
 fn nextest(args: &Args, node: Option<&Started>) -> Nextest {
     let mut arguments = ["--package", "e2e", "--test", "kubernetes"]
         .map(String::from)
         .to_vec();
+    arguments.push(args.shard.argument());
     arguments.extend(args.filters.clone());
     let dir = node.map(|node| (Node::VARIABLE, node.dir().display().to_string()));
 

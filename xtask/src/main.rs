@@ -8,7 +8,9 @@
     reason = "a command-line tool reports its progress on standard output"
 )]
 
+mod candidate;
 mod ci;
+mod commit;
 mod compat;
 mod demo;
 mod dist;
@@ -29,6 +31,7 @@ mod pictures;
 mod process;
 mod recipes;
 mod release;
+mod release_check;
 mod setup;
 mod site;
 mod soak;
@@ -64,6 +67,10 @@ enum Task {
     Images(images::Args),
     /// Write the Compose fragments and kustomize components into a directory of your project.
     Recipes(recipes::Args),
+    /// Build the binaries that a release tests and publishes, into dist/candidate/.
+    Candidate(candidate::Args),
+    /// Run every check that a tag needs. Continues where an earlier run for this commit stopped.
+    ReleaseCheck(release_check::Args),
     /// Build all files of a release, and publish them.
     Release(release::Args),
     /// Build and start the README's first example: an application with a sidecar.
@@ -119,6 +126,7 @@ fn main() -> ExitCode {
         Task::Dist(args) => dist::run(&args).map(done),
         Task::Images(args) => images::run(&args).map(done),
         Task::Recipes(args) => recipes::run(&args).map(done),
+        Task::Candidate(args) => candidate::run(&args).map(done),
         Task::Release(args) => release::run(&args).map(done),
         Task::Try => first_example::run().map(done),
         Task::SendOrders { statsd } => first_example::send_orders(statsd).map(done),
@@ -132,6 +140,7 @@ fn main() -> ExitCode {
         Task::Compat(args) => compat::run(&args),
         Task::Fresh => fresh::run(),
         Task::Gate(args) => gate::run(&args),
+        Task::ReleaseCheck(args) => release_check::run(&args),
         Task::Soak(args) => soak::run(&args),
         Task::Fuzz(args) => fuzz::run(&args),
         Task::Bench { arguments } => bench(&arguments).map(done),

@@ -2,6 +2,7 @@
 
 mod leftovers;
 mod report;
+mod shard;
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -9,6 +10,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 pub(crate) use self::report::Report;
+pub(crate) use self::shard::Shard;
 use crate::process::{cargo, run as run_command, shown};
 use crate::steps::Steps;
 

@@ -2,7 +2,7 @@
 //!
 //! For each image there are an archive with the binary, an archive that `docker load` reads, and a list of the libraries
 //! in it. Two more archives have the recipes and the Helm chart, which name the published images.
-//! Two builds of one commit give equal bytes.
+//! The binaries are those of the [`candidate`], and two builds of one commit give equal bytes.
 //! `checks` refuses a wrong release before anything is built, `trial` tests a dry run, `image` removes from a Docker
 //! image what differs between two builds, and `publish` uploads everything.
 //!
@@ -28,10 +28,11 @@ use sha2::{Digest, Sha256};
 
 use self::publish::Destination;
 use self::target::Target;
+use crate::dist::Output;
 use crate::dist::contents::{self, Contents};
 use crate::process::{chosen_images, command, commit_time};
 use crate::steps::Steps;
-use crate::{dist, images};
+use crate::{candidate, dist, images, release_check};
 
 /// All images have the version of the workspace.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -64,6 +65,10 @@ pub(crate) struct Args {
     /// Cargo profile of the binaries; see `cargo xtask dist --help`. Profiles other than `dist` are only for testing.
     #[arg(long, default_value = "dist")]
     profile: String,
+    /// The record of `release-check`, in which all steps must have passed with these binaries. Without this flag,
+    /// --dry-run and --only-push read none [default: dist/release-check.txt]
+    #[arg(long, value_name = "FILE")]
+    record: Option<PathBuf>,
 }
 
 /// The directory and settings that all files of a release share.
@@ -75,6 +80,8 @@ struct Release {
     registry: Option<String>,
     /// URL of the repository.
     source: Option<String>,
+    /// Cargo profile of the binaries.
+    profile: String,
     compression: Compression,
 }
 
@@ -85,7 +92,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if pushes_chart(args) {
         chart::helm()?;
     }
-    let targets = buildable_targets()?;
+    let targets = available_targets(&images, &args.profile)?;
 
     let mut steps = Steps::default();
     run_steps(&mut steps, args, &images, &targets, &notes);
@@ -106,12 +113,13 @@ fn run_steps(
 ) -> Option<()> {
     for target in targets {
         steps.run(target.arch, || {
-            build_binaries(images, &args.profile, target)
+            let output = Output::of_release(*target, &args.profile);
+            candidate::provide_for_release(&output, images, &args.profile)
         })?;
     }
     // The tests replace the files with ones that name their registry, so they come first.
     if args.dry_run && args.images.is_empty() {
-        trial::run(steps, &args.profile)?;
+        trial::run(steps, &args.profile, targets)?;
     }
     let release = steps.run("files", || {
         let release = Release::begin(args)?;
@@ -143,13 +151,15 @@ fn pushes_chart(args: &Args) -> bool {
     !args.dry_run && args.images.is_empty()
 }
 
-/// The targets for which this machine has the tools.
-fn buildable_targets() -> Result<Vec<Target>> {
+/// The targets whose binaries exist already, or for which this machine has the tools.
+fn available_targets(images: &[String], profile: &str) -> Result<Vec<Target>> {
     let mut targets = Vec::new();
     for target in target::ALL {
+        let output = Output::of_release(target, profile);
+        let needs_build = !candidate::unbuilt(&output, images, profile).is_empty();
         match target.missing() {
-            None => targets.push(target),
-            Some(reason) => println!("skipping {}: {reason}", target.arch),
+            Some(reason) if needs_build => println!("skipping {}: {reason}", target.arch),
+            _ => targets.push(target),
         }
     }
     ensure!(
@@ -159,15 +169,15 @@ fn buildable_targets() -> Result<Vec<Target>> {
     Ok(targets)
 }
 
-fn build_binaries(images: &[String], profile: &str, target: &Target) -> Result<()> {
-    let missing = Vec::from_iter(dist::build_for(images, profile, target)?);
-    ensure!(
-        missing.is_empty(),
-        "a release must carry all licence texts, but these were not found: {}; \
-         build it on Debian or Ubuntu, with a toolchain from rustup",
-        missing.join(", ")
-    );
-    Ok(())
+// === impl Args ===
+
+impl Args {
+    /// The record that must show a passed release check for the published binaries, if one is required.
+    fn required_record(&self) -> Option<PathBuf> {
+        let is_full_release = !self.dry_run && !self.only_push;
+        let default = is_full_release.then(release_check::default_record);
+        self.record.clone().or(default)
+    }
 }
 
 // === impl Release ===
@@ -187,6 +197,7 @@ impl Release {
             committed: commit_time()?,
             registry: args.registry.clone(),
             source: args.source.clone(),
+            profile: args.profile.clone(),
             compression: if args.profile == dist::DIST {
                 Compression::best()
             } else {
@@ -201,7 +212,8 @@ impl Release {
         chart::add(self)?;
         for target in targets {
             for image in images {
-                let list = Contents::of(image, target).document(contents::MATERIALS);
+                let list =
+                    Contents::of(image, &self.binaries(target)).document(contents::MATERIALS);
                 let ending = format!("libraries-{}.cdx.json", target.arch);
                 fs::write(self.path(image, &ending), read(&list)?)?;
                 self.add_binary(image, target)?;
@@ -209,6 +221,10 @@ impl Release {
             }
         }
         self.write_checksums()
+    }
+
+    fn binaries(&self, target: &Target) -> Output {
+        Output::of_release(*target, &self.profile)
     }
 
     /// The files in the directory of the release, sorted.
@@ -246,7 +262,7 @@ impl Release {
         let root = e2e::root();
         let manual = String::from_utf8(read(&root.join(format!("images/{image}/README.md")))?)?;
         let manual = recipes::with_published_names(&manual, self.registry.as_deref())?;
-        let contents = Contents::of(image, target);
+        let contents = Contents::of(image, &self.binaries(target));
         let mut files = vec![
             (image, read(&contents.binary())?, 0o755),
             ("README.md", manual.into_bytes(), 0o644),
@@ -267,7 +283,12 @@ impl Release {
     /// Builds an image, and writes it into an archive for `docker load`.
     fn add_image(&self, image: &str, target: &Target) -> Result<()> {
         let built = TemporaryName::new(image);
-        images::build_from_dist(image, target, &built.0, self.source.as_deref())?;
+        images::build_from_dist(
+            image,
+            &self.binaries(target),
+            &built.0,
+            self.source.as_deref(),
+        )?;
         let saved = command("docker", &["save", &built.0]).output()?;
         ensure!(
             saved.status.success(),
@@ -352,7 +373,7 @@ fn append(
 }
 
 /// The SHA-256 of some bytes, in hexadecimal.
-fn sha256(bytes: &[u8]) -> String {
+pub(crate) fn sha256(bytes: &[u8]) -> String {
     let digest = Sha256::digest(bytes);
     digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }

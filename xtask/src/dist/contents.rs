@@ -15,7 +15,7 @@ use anyhow::{Context, Result};
 use super::crates::Crate;
 use super::libraries::Libraries;
 use super::licences::Licences;
-use super::{authorities, materials};
+use super::{Output, authorities, materials};
 use crate::release::target::Target;
 
 /// Name of the file with the licences of the libraries in a binary.
@@ -34,11 +34,11 @@ pub(crate) struct Contents {
 // === impl Contents ===
 
 impl Contents {
-    pub(crate) fn of(image: &str, target: &Target) -> Self {
+    pub(crate) fn of(image: &str, output: &Output) -> Self {
         Self {
             image: image.to_owned(),
-            target: *target,
-            dir: super::dir(target).join("images").join(image),
+            target: output.target,
+            dir: output.dir.join("images").join(image),
         }
     }
 

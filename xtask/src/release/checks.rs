@@ -2,33 +2,32 @@
 
 use anyhow::{Result, bail, ensure};
 
-use super::{Args, VERSION, target};
-use crate::dist;
+use super::{Args, VERSION};
 use crate::process::{output_of, revision, succeeds};
+use crate::{dist, release_check};
 
 pub(super) fn before_building(args: &Args) -> Result<()> {
     if let Some(tag) = &args.tag {
         tag_names_version(tag, VERSION)?;
         tag_names_this_commit(tag)?;
     }
+    if let Some(record) = args.required_record() {
+        ensure!(
+            args.profile == dist::DIST,
+            "a release needs the profile {}; other profiles are for --dry-run and --only-push, without --record",
+            dist::DIST
+        );
+        ensure!(
+            !dist::is_commit_overridden(),
+            "{} would replace the tested binaries with a new build; unset it",
+            dist::COMMIT
+        );
+        release_check::require_passed(&record)?;
+    }
     if args.dry_run || args.only_push {
         return Ok(());
     }
 
-    ensure!(
-        args.profile == dist::DIST,
-        "a release needs the profile {}; other profiles are for --dry-run and --only-push",
-        dist::DIST
-    );
-    ensure!(
-        output_of("git", &["status", "--porcelain"])?.is_empty(),
-        "the working tree has uncommitted changes; commit them, or use --dry-run"
-    );
-    for target in target::ALL {
-        if let Some(reason) = target.missing() {
-            bail!("a release needs binaries for {}: {reason}", target.arch);
-        }
-    }
     for program in ["cosign", "gh"] {
         ensure!(
             succeeds(program, &["version"]),

@@ -120,6 +120,7 @@ mod tests {
             committed: 0,
             registry: None,
             source: None,
+            profile: crate::dist::DIST.to_owned(),
             compression: flate2::Compression::fast(),
         };
         for name in [NOTES, "program.tar.gz"] {

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use crate::process::{command, succeeds};
 
 /// A CPU architecture.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     /// Name that Rust and `uname -m` use.
     pub(crate) arch: &'static str,
@@ -15,7 +15,7 @@ pub(crate) struct Target {
     pub(crate) docker_arch: &'static str,
 }
 
-pub(super) const ALL: [Target; 2] = [
+pub(crate) const ALL: [Target; 2] = [
     Target {
         arch: "x86_64",
         docker_arch: "amd64",
@@ -36,6 +36,13 @@ impl Target {
             .with_context(|| format!("the images do not run on {}", std::env::consts::ARCH))
     }
 
+    /// The architecture with this name.
+    pub(crate) fn named(arch: &str) -> Result<Self> {
+        ALL.into_iter()
+            .find(|target| target.arch == arch)
+            .with_context(|| format!("expected {}", ALL.map(|it| it.arch).join(" or ")))
+    }
+
     pub(crate) fn is_this_machine(&self) -> bool {
         self.arch == std::env::consts::ARCH
     }
@@ -52,7 +59,7 @@ impl Target {
     }
 
     /// Why this machine cannot build for the target, and how to fix that. `None` if it can.
-    pub(super) fn missing(&self) -> Option<String> {
+    pub(crate) fn missing(&self) -> Option<String> {
         let triple = self.triple();
         let output = command("rustc", &["--print", "target-libdir", "--target", &triple]).output();
         let dir = output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());

@@ -2,7 +2,9 @@
 
 use anyhow::Result;
 
-use super::{TemporaryName, rust_image, target};
+use super::target::{self, Target};
+use super::{TemporaryName, rust_image};
+use crate::dist::Output;
 use crate::process::run as run_command;
 use crate::steps::Steps;
 use crate::{end_to_end, images, setup};
@@ -11,7 +13,7 @@ use crate::{end_to_end, images, setup};
 const COMPILED_IMAGE: &str = "container-init";
 
 /// Tests a release whose binaries were built with this profile. Returns `None` if the tests could not run or failed.
-pub(super) fn run(steps: &mut Steps, profile: &str) -> Option<()> {
+pub(super) fn run(steps: &mut Steps, profile: &str, built: &[Target]) -> Option<()> {
     steps.run("setup", || {
         setup::for_dry_run().and_then(|()| end_to_end::prepare())
     })?;
@@ -25,11 +27,16 @@ pub(super) fn run(steps: &mut Steps, profile: &str) -> Option<()> {
         ("RELEASE_COMPILED_IMAGE", compiled.0.clone()),
     ];
     for target in target::ALL.iter().filter(|it| !it.is_this_machine()) {
-        let variable = match target.missing() {
-            None => ("RELEASE_OTHER_MACHINE", target.arch.to_owned()),
-            Some(reason) => ("RELEASE_LEFT_OUT", format!("{}: {reason}", target.arch)),
-        };
-        nextest.variables.push(variable);
+        if built.contains(target) {
+            let binaries = Output::of_release(*target, profile).dir;
+            nextest.variables.extend([
+                ("RELEASE_OTHER_MACHINE", target.arch.to_owned()),
+                ("RELEASE_OTHER_BINARIES", binaries.display().to_string()),
+            ]);
+        } else {
+            let reason = format!("{}: {}", target.arch, target.missing().unwrap_or_default());
+            nextest.variables.push(("RELEASE_LEFT_OUT", reason));
+        }
     }
 
     let report = nextest.run(steps)?;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use e2e::{root, wait};
+use e2e::wait;
 use tempfile::TempDir;
 use testing::redis::Redis;
 use testing::server::Server;
@@ -44,7 +44,7 @@ impl Emulated {
             }
         };
         Ok(Some(Self {
-            program: root().join("dist").join(machine).join(image),
+            program: Path::new(&std::env::var("RELEASE_OTHER_BINARIES")?).join(image),
             wrapper,
             dir: tempfile::tempdir()?,
         }))
