@@ -13,6 +13,7 @@ use nix::unistd::Pid;
 use parking_lot::{Condvar, Mutex};
 use serde_json::Value;
 
+use crate::binaries::{is_built_with_test, program_under_test};
 use crate::{needs, process_tree, signals, skip, wait};
 
 /// How many lines from the end of a process's log are printed if the test fails.
@@ -43,30 +44,6 @@ struct State {
     /// Whether reading is paused. The pipe then fills, as with a log collector that hangs.
     is_paused: bool,
     ended: bool,
-}
-
-/// The binary that a test runs: the built one, or that of the same name in the directory `TEST_BINARIES` if this
-/// variable is set. So tests can run with the binaries of a release.
-#[must_use]
-pub fn program_under_test(built: &Path) -> PathBuf {
-    match (other_binaries(), built.file_name()) {
-        (Some(dir), Some(name)) => dir.join(name),
-        _ => built.to_owned(),
-    }
-}
-
-/// The directory `TEST_BINARIES`, if this variable is set. A relative path starts at the root of the workspace.
-#[must_use]
-pub fn other_binaries() -> Option<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    std::env::var_os("TEST_BINARIES").map(|dir| root.join(dir))
-}
-
-/// Whether cargo has built this binary together with the running test, which is in the directory `deps` beside it.
-fn is_built_with_test(program: &Path) -> bool {
-    let test = std::env::current_exe().unwrap_or_default();
-    let deps = program.with_file_name("deps").canonicalize();
-    deps.is_ok_and(|deps| test.parent() == Some(&deps))
 }
 
 /// Creates a command with an empty environment. SIGHUP, SIGINT, SIGQUIT and SIGTERM have their default

@@ -142,10 +142,10 @@ pub struct Port {
 }
 
 impl Subject {
-    /// Replaces the binary as described in [`crate::child::program_under_test`].
+    /// Replaces the binary as described in [`crate::binaries::program_under_test`].
     #[must_use]
     pub fn or_built_in_dir(mut self) -> Self {
-        self.program = crate::child::program_under_test(&self.program);
+        self.program = crate::binaries::program_under_test(&self.program);
         self
     }
 }

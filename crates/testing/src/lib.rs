@@ -10,6 +10,7 @@
 )]
 #![expect(clippy::print_stdout, reason = "a test prints what replays it")]
 
+pub mod binaries;
 pub mod cache;
 pub mod child;
 pub mod chromium;

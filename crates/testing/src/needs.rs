@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::{child, skip};
+use crate::{binaries, skip};
 
 /// The reason for skipping a test that creates namespaces.
 pub const NO_NAMESPACES: &str = "this user may not create namespaces";
@@ -40,7 +40,7 @@ pub fn command(name: &str) -> Command {
 /// Asks for binaries that read the `TEST_*` switches, which only debug builds do. The binaries in `TEST_BINARIES` count
 /// as release builds.
 pub fn debug_build() {
-    if !cfg!(debug_assertions) || child::other_binaries().is_some() {
+    if !cfg!(debug_assertions) || binaries::other_binaries().is_some() {
         skip::now("only a debug build reads the TEST_* switches");
     }
 }

@@ -13,7 +13,7 @@ use std::process::Output;
 use anyhow::bail;
 use serde_json::Value;
 
-use crate::child;
+use crate::{binaries, child};
 
 /// Variable with which `cargo xtask offered` makes the tests store new lines.
 const ADD: &str = "OFFERED_ADD";
@@ -37,7 +37,7 @@ impl Offered {
     /// The program's path has no file name.
     #[must_use]
     pub fn new(program: impl Into<PathBuf>) -> Self {
-        let program = child::program_under_test(&program.into());
+        let program = binaries::program_under_test(&program.into());
         let image = program.file_name().unwrap();
         let dir = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("../../images")

@@ -24,7 +24,7 @@ use std::process::{self, Stdio};
 use anyhow::bail;
 use tempfile::TempDir;
 
-use crate::{child, free_ports, needs, script, wait};
+use crate::{binaries, child, free_ports, needs, script, wait};
 
 /// How many ports the commands of a transcript may use.
 const PORTS: u16 = 20;
@@ -138,7 +138,7 @@ impl Session {
     /// The directory cannot be created.
     #[must_use]
     pub fn new(program: &Path) -> Self {
-        let program = child::program_under_test(program);
+        let program = binaries::program_under_test(program);
         let programs = program.parent().unwrap().display();
         let own_path = std::env::var_os("PATH").unwrap_or_default();
         let session = Self {

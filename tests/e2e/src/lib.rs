@@ -43,5 +43,5 @@ pub fn root() -> PathBuf {
 /// The directory from which the images under test were built: `TEST_BINARIES`, or else `dist/`.
 #[must_use]
 pub fn binaries() -> PathBuf {
-    testing::child::other_binaries().unwrap_or_else(|| root().join("dist"))
+    testing::binaries::other_binaries().unwrap_or_else(|| root().join("dist"))
 }
