@@ -9,7 +9,7 @@ use crate::reading::printed;
 
 /// Two files with three generations each, and their text.
 fn archive() -> (Rig, String) {
-    let rig = Rig::new("cut: {raw: 1KiB}\ndate-from: lines\ngrace: 2m").with_store_prefix("{date}");
+    let rig = Rig::new("cut: {raw: 1KiB}\ndate-from: lines").with_store_prefix("{date}");
     let mut text = String::new();
     for name in ["a.log", "b.log"] {
         for (day, count) in [(1, 300), (2, 20), (3, 150)] {

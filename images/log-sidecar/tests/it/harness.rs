@@ -46,7 +46,12 @@ impl Rig {
     pub(crate) fn new(more: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let store = format!("{{url: \"file://{}/store\"}}", dir.path().display());
-        Self::with(dir, store, more, Vec::new())
+        let rig = Self::with(dir, store, more, Vec::new());
+        if more.contains("grace:") {
+            return rig;
+        }
+        // Objects are synced one by one, so on a slow disk, hundreds of them outlast the default grace period.
+        rig.with_variable("LOG_SIDECAR_GRACE", "2m")
     }
 
     /// Runs log-sidecar as the user `nobody`, who may write to no directory but those of the store and the state.

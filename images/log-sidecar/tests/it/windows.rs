@@ -44,10 +44,7 @@ fn archive(text: &str, has_dates: bool, first_upload: i64) -> (Rig, Arc<Mutex<Bu
     } else {
         ("logs", "")
     };
-    // Hundreds of objects are synced one by one, which can outlast the default grace period.
-    let writer = Rig::new("cut: {raw: 1KiB}")
-        .with_store_prefix(prefix)
-        .with_variable("LOG_SIDECAR_GRACE", "2m");
+    let writer = Rig::new("cut: {raw: 1KiB}").with_store_prefix(prefix);
     fs::write(
         writer.config(),
         fs::read_to_string(writer.config()).unwrap() + keys,

@@ -65,7 +65,7 @@ fn window(rig: &Rig, since: i64, until: i64) -> (String, String) {
 fn windows_are_complete_through_rotations_quiet_times_and_the_end_of_summer_time() {
     testing::needs::debug_build();
     let mut rng = Rng::from_environment();
-    let rig = Rig::new("cut: {raw: 1KiB}\ngrace: 2m");
+    let rig = Rig::new("cut: {raw: 1KiB}");
     configure(&rig, |_, format| right_keys("Europe/Berlin", format));
     let mut records = Vec::new();
     for ([name, _, layout, _], pause_max) in LOGS.into_iter().zip([1, 3, 20, 45, 90]) {
