@@ -81,6 +81,13 @@ pub(super) fn steps() -> Result<Vec<Step>> {
         &target::ALL,
         "xtask release --dry-run",
     ));
+
+    // Each build comes directly before its tests, so that a move to another machine rarely repeats it.
+    steps.sort_by_key(|step| match step.targets() {
+        [] => 0,
+        targets if targets == native => 1,
+        _ => 2,
+    });
     Ok(steps)
 }
 
