@@ -28,7 +28,6 @@ find_lost_nodes() {
     echo "$nodes" | grep -Eq 'fail|noaddr|disconnected' || return
     working=$(echo "$nodes" | grep -Ev 'myself|fail|noaddr|disconnected')
     # A node that meets itself during its promotion reads its own old message, and becomes a replica again.
-    own_address=$(getent hosts "$(uname -n)" | awk '{ print $1; exit }')
     for address in $(addresses); do
         if [ "$address" != "$own_address" ] && ! echo "$working" | grep -Fq " $address:"; then
             cli cluster meet "$address" 6379 >/dev/null
@@ -47,6 +46,9 @@ maintain_cluster() {
     done
 }
 
+# Without --cluster-announce-ip, a restarted node can keep giving clients the address that it had before.
+own_address=$(getent hosts "$(uname -n)" | awk '{ print $1; exit }')
+
 cd /var/tmp || exit 1
 maintain_cluster &
 
@@ -55,4 +57,4 @@ exec redis-server --port 0 --tls-port 6379 --tls-cluster yes --tls-replication y
     --tls-ca-cert-file /etc/redis-tls/ca.crt \
     --tls-cert-file /etc/redis-tls/redis.crt --tls-key-file /etc/redis-tls/redis.key \
     --cluster-enabled yes --cluster-node-timeout 3000 --repl-diskless-sync-delay 0 \
-    --appendonly yes --save "" --maxmemory 48mb
+    --cluster-announce-ip "$own_address" --appendonly yes --save "" --maxmemory 48mb

@@ -5,7 +5,6 @@
 introduce() {
     until redis-cli -e ping >/dev/null 2>&1; do sleep 0.2; done
     # A node that meets itself during its promotion reads its own old message, and becomes a replica again.
-    own_address=$(getent hosts "$(uname -n)" | cut -d ' ' -f 1)
     for number in 0 1 2 3 4 5; do
         address=$(getent hosts "redis-$number" | cut -d ' ' -f 1)
         if [ -n "$address" ] && [ "$address" != "$own_address" ]; then
@@ -14,9 +13,12 @@ introduce() {
     done
 }
 
+# Without --cluster-announce-ip, a restarted node can keep giving clients the address that it had before.
+own_address=$(getent hosts "$(uname -n)" | cut -d ' ' -f 1)
+
 cd /var/tmp || exit 1
 if grep -qs slave nodes.conf; then
     introduce &
 fi
 exec redis-server --cluster-enabled yes --cluster-node-timeout 3000 --repl-diskless-sync-delay 0 \
-    --appendonly yes --save "" --protected-mode no
+    --cluster-announce-ip "$own_address" --appendonly yes --save "" --protected-mode no
