@@ -146,10 +146,9 @@ fn stall() -> Result<()> {
             start(it)?;
             it.stall("demo-store-1")?;
             check_unharmed(it)?;
-            it.status(LOGS).never_shows("trouble", || {
-                it.stall("demo-logs-1")?;
-                check_archive(it)
-            })?;
+            it.stall("demo-logs-1")?;
+            it.status(LOGS)
+                .never_shows("trouble", || check_archive(it))?;
             it.journal.expect_no_failure()
         },
     )

@@ -164,10 +164,9 @@ fn stall() -> Result<()> {
         |it| {
             prepare(it)?;
             let journal = start(it)?;
-            it.status(SEARCH).never_shows("trouble", || {
-                it.stall("demo-search-1")?;
-                check_results(it, &[])
-            })?;
+            it.stall("demo-search-1")?;
+            it.status(SEARCH)
+                .never_shows("trouble", || check_results(it, &[]))?;
             let failures = journal.failures()?;
             ensure!(
                 failures.len() <= 1,

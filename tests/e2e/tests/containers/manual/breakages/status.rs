@@ -71,15 +71,17 @@ impl Status<'_> {
     }
 
     /// Expects that no finding has `text` during `operation` or at its end. A single sighting is a failure.
+    ///
+    /// The operation must not pause this container: Docker can hang if it freezes a `docker exec` that is starting.
     pub(super) fn never_shows(
         &self,
         text: &str,
         operation: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
-        // A frozen process has no status, so only the last reading must succeed.
-        let mut readings = sample_during(|| self.findings().unwrap_or_default(), operation)?;
-        readings.push(self.findings()?);
-        for findings in readings {
+        let mut readings = sample_during(|| self.findings(), operation)?;
+        readings.push(self.findings());
+        for reading in readings {
+            let findings = reading?;
             ensure!(
                 !findings.contains(text),
                 "the status of {} has shown `{text}`:\n{findings}",
