@@ -1,6 +1,6 @@
 //! `candidate`: builds the binaries that a release tests and publishes, once for each commit and architecture.
 //!
-//! They are in `dist/candidate/ARCH/`, which CI does not touch. Beside each binary, the file `IMAGE.stamp` has its commit
+//! The binaries are in `dist/candidate/ARCH/`, which CI does not touch. Beside each one, `IMAGE.stamp` has its commit
 //! and its SHA-256. A binary that matches its stamp is used without a build, also if another machine has built it.
 
 mod second_build;

@@ -30,7 +30,7 @@ pub(super) struct Step {
     pub(super) command: Box<dyn Fn() -> Command>,
 }
 
-/// What a step does with the [candidate](crate::candidate).
+/// Whether a step builds or tests the [candidate](crate::candidate).
 #[derive(PartialEq, Eq)]
 pub(super) enum Role {
     Builds(Target),
