@@ -16,6 +16,29 @@ use crate::{process_tree, skip, wait};
 const START: &str =
     r#"exec chromium --remote-debugging-pipe "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1"#;
 
+/// A function of the page that returns the middle of an element, or `null` if the element cannot be clicked. Until
+/// a click reaches the element, `window.clickGuard` is set, and clicks elsewhere have no effect.
+const AIM: &str = "(find) => {
+    const element = find();
+    if (!element || element.disabled) return null;
+
+    removeEventListener('click', window.clickGuard, true);
+    window.clickGuard = (event) => {
+        if (find()?.contains(event.target)) {
+            removeEventListener('click', window.clickGuard, true);
+            window.clickGuard = null;
+        } else {
+            event.preventDefault();
+            event.stopImmediatePropagation();
+        }
+    };
+    addEventListener('click', window.clickGuard, true);
+
+    element.scrollIntoView({ block: 'center' });
+    const box = element.getBoundingClientRect();
+    return { x: box.x + box.width / 2, y: box.y + box.height / 2 };
+}";
+
 /// A browser with one page. It ends when this value is dropped, or with the test.
 #[derive(Debug)]
 pub struct Browser {
@@ -178,22 +201,27 @@ impl Browser {
         }
     }
 
-    /// Waits until an element can be clicked, and clicks on its middle as a mouse does.
+    /// Waits until an element can be clicked, and clicks on its middle as a mouse does. A refresh of the page can
+    /// move the element away from the pointer, so a click that misses is repeated.
     pub fn click(&mut self, element: &str) {
-        let middle = format!(
-            "(() => {{ const element = {element}; if (!element || element.disabled) return null; \
-             element.scrollIntoView({{ block: 'center' }}); \
-             const box = element.getBoundingClientRect(); \
-             return {{ x: box.x + box.width / 2, y: box.y + box.height / 2 }} }})()"
-        );
-        let mut event =
-            wait::until_some(element, || Some(self.run(&middle)).filter(Value::is_object));
+        wait::until(element, || self.try_click(element));
+    }
+
+    fn try_click(&mut self, element: &str) -> bool {
+        let mut event = self.run(&format!("({AIM})(() => {element})"));
+        if event.is_null() {
+            return false;
+        }
         event["button"] = "left".into();
         event["clickCount"] = 1.into();
         for kind in ["mousePressed", "mouseReleased"] {
             event["type"] = kind.into();
             self.command("Input.dispatchMouseEvent", event.clone());
         }
+
+        // If the click leads to another page, the response may be an error.
+        let has_missed = json!({"expression": "Boolean(window.clickGuard)"});
+        self.send("Runtime.evaluate", has_missed)["result"]["result"]["value"] != true
     }
 
     /// Presses a key, such as `Tab`, `Enter` or `Escape`.

@@ -50,6 +50,11 @@ pub(super) fn apply(commit: &str, source: &Path) -> Result<()> {
         );
         write_if_changed(&source.join(file), &released.replace(old, new))?;
     }
+    // The released driver of the browser loses a click if the page moves meanwhile. The driver asserts nothing
+    // about the product that today's does not.
+    let driver = "crates/testing/src/chromium.rs";
+    write_if_changed(&source.join(driver), &fs::read_to_string(driver)?)?;
+
     let module = source.join("crates/testing/src/longer_lists.rs");
     write_if_changed(&module, include_str!("longer_lists.rs"))
 }

@@ -103,6 +103,8 @@ fn drains_after_a_question(browser: &mut Browser, instance: &Instance) {
     until_text(browser, "state", "Draining");
     assert_eq!(instance.status("/readyz"), Some(503));
 
+    // A finding that appears during a click moves the buttons like this.
+    browser.run("addEventListener('mousedown', () => { document.body.style.paddingTop = '80px'; scrollBy(0, -80); }, { once: true })");
     browser.click(&by_id("undrain"));
     until_text(browser, "state", "Running");
     instance.until_ready();
