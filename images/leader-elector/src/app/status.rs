@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use disk_space::{DiskSpace, Threshold, User};
 use management::Handle;
 use management::facts::{Facts, Level, Table, rough_duration};
 use raft_leases::Boottime;
@@ -10,8 +11,10 @@ use raft_leases::Boottime;
 use crate::agent::{Agent, ExecMetadata};
 use crate::backend::{MemberStatus, View};
 
-/// A disk counts as full below this size, or below a twentieth if that is less.
-const FREE_BYTES_MIN: u64 = 16 * 1024 * 1024;
+const FULL_BELOW: Threshold = Threshold {
+    bytes: 16 * 1024 * 1024,
+    percent: 5,
+};
 
 /// Adds the local state of this sidecar to the status. No request goes to another member, etcd or Kubernetes.
 pub(super) fn add_to(handle: &Handle, agent: Arc<Agent>) {
@@ -23,12 +26,7 @@ pub(super) fn add_to(handle: &Handle, agent: Arc<Agent>) {
 /// its restart, so the other members hardly notice.
 pub(super) fn watch_disk(handle: &Handle, dir: PathBuf) {
     handle.add_status(move |facts| {
-        let Ok(disk) = rustix::fs::statvfs(&dir) else {
-            return;
-        };
-        let total_bytes = disk.f_blocks.saturating_mul(disk.f_frsize);
-        let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
-        if free_bytes < FREE_BYTES_MIN.min(total_bytes / 20) {
+        if DiskSpace::of(&dir, User::Unprivileged).is_some_and(|disk| disk.is_full(FULL_BELOW)) {
             let cause = format!("the disk of {} is full", dir.display());
             let remedy = "free or enlarge the volume; this member exits whenever a write fails";
             facts.report(Level::Warning, "disk", &cause, remedy);

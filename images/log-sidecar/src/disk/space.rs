@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{StatVfs, statvfs};
+use disk_space::{DiskSpace, Threshold, User};
 use tailing::disk::Found;
 
 use super::metadata;
 
 /// File systems such as XFS refuse writes while they still report a few free blocks.
-const FREE_BYTES_MIN: u64 = 1024 * 1024;
+const FULL_BELOW: Threshold = Threshold {
+    bytes: 1024 * 1024,
+    percent: 1,
+};
 
 /// One path on each full file system that has one of these directories or files.
 pub(super) fn full_volumes<'a>(
@@ -27,15 +30,9 @@ pub(super) fn full_volumes<'a>(
     }
     devices
         .into_values()
-        .filter(|path| statvfs(*path).is_ok_and(|volume| is_full(&volume)))
+        .filter(|path| {
+            DiskSpace::of(path, User::Unprivileged).is_some_and(|it| it.is_full(FULL_BELOW))
+        })
         .map(Path::to_owned)
         .collect()
-}
-
-fn is_full(volume: &StatVfs) -> bool {
-    // A file system without a limit reports a total of 0.
-    let total_bytes = volume.f_blocks.saturating_mul(volume.f_frsize);
-    let free_bytes = volume.f_bavail.saturating_mul(volume.f_frsize);
-    let lacks_inodes = volume.f_files > 0 && volume.f_favail == 0;
-    lacks_inodes || free_bytes < FREE_BYTES_MIN.min(total_bytes / 100)
 }

@@ -34,7 +34,7 @@ pub(crate) use self::partial::remove_partial;
 pub(crate) use self::publish::same_content;
 pub(crate) use self::sync_group::{GROUP_SIZE, SyncGroups};
 use crate::clock;
-use crate::disk::DiskSpace;
+use crate::disk;
 use crate::exec::memory::{MeasuredItem, MemoryMeter, MemoryNote};
 use crate::exec::persistent::Persistent;
 use crate::exec::push::push;
@@ -465,8 +465,7 @@ impl Attempt<'_> {
             bytes: file.size,
         };
         // A download that fills the disk would also fail the commands of the other slots.
-        if matches!(file.content, Content::Blob(_))
-            && DiskSpace::of(self.dir.path()).is_some_and(|disk| disk.free_bytes < file.size)
+        if matches!(file.content, Content::Blob(_)) && disk::lacks_room(self.dir.path(), file.size)
         {
             bail!(no_room());
         }
