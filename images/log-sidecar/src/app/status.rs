@@ -77,6 +77,12 @@ pub(super) fn describe(tailer: &Tailer, facts: &mut Facts) {
         );
         facts.report(Level::Warning, "reading", &text, GIVE_MORE_CPU);
     }
+    add_space(&snapshot, facts);
+    add_losses(&snapshot, facts);
+    add_files(&snapshot, facts);
+}
+
+fn add_space(snapshot: &Snapshot, facts: &mut Facts) {
     for path in &snapshot.full_volumes {
         let cause = format!(
             "the volume of {} is full, so the application may fail to write its logs",
@@ -85,8 +91,20 @@ pub(super) fn describe(tailer: &Tailer, facts: &mut Facts) {
         let remedy = "free space or inodes there, or enlarge the volume; rotate the logs, and consider `delete-after`";
         facts.report(Level::Warning, "log volume", &cause, remedy);
     }
-    add_losses(&snapshot, facts);
-    add_files(&snapshot, facts);
+
+    let lag = &snapshot.lag;
+    if lag.deleted_bytes > 0 {
+        let text = format!(
+            "log-sidecar holds {} of deleted logs open: {} until their upload, and {} for late lines",
+            rough_size(lag.deleted_bytes),
+            rough_size(lag.deleted_bytes - lag.held_bytes),
+            rough_size(lag.held_bytes),
+        );
+        let level = Level::Warning.when(!snapshot.full_volumes.is_empty());
+        let remedy = "let the application reopen its logs, and check the store; a full volume gets the space back \
+                      when a log is saved and its writer has closed it";
+        facts.report(level, "held space", &text, remedy);
+    }
 }
 
 fn add_lag(snapshot: &Snapshot, max_lag: Duration, facts: &mut Facts) {

@@ -630,6 +630,10 @@ impl File for LocalFile {
         }
     }
 
+    fn is_on_full_volume(&self) -> bool {
+        space::is_on_full_volume(&self.file)
+    }
+
     fn was_closed(&self) -> bool {
         let watched = self.watched.as_ref();
         watched.is_some_and(|watched| watched.counted_writers(&self.file) == Writers::Closed)

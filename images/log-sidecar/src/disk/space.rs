@@ -1,6 +1,7 @@
 //! Finds the log volumes on which the application cannot write any more.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use disk_space::{DiskSpace, Threshold, User};
@@ -35,4 +36,8 @@ pub(super) fn full_volumes<'a>(
         })
         .map(Path::to_owned)
         .collect()
+}
+
+pub(super) fn is_on_full_volume(file: &File) -> bool {
+    DiskSpace::of_file(file, User::Unprivileged).is_some_and(|it| it.is_full(FULL_BELOW))
 }

@@ -100,6 +100,11 @@ pub trait File: Send + Sync {
         Writers::Unknown
     }
 
+    /// Whether the file's volume has run out of space or inodes.
+    fn is_on_full_volume(&self) -> bool {
+        false
+    }
+
     /// Whether the last writer was seen to close the file. This is quicker than [`File::writers`], and knows less.
     fn was_closed(&self) -> bool {
         matches!(self.writers(), Writers::Closed | Writers::Gone)

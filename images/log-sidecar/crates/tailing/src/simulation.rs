@@ -1,8 +1,8 @@
 //! Runs log-sidecar's core in a simulated world, one world for each seed. Applications write, rotate, copy, compress
 //! and delete logs. The process crashes at any step, the disk loses what was not synced, and the store loses
 //! responses or carries out requests late. Further worlds have quiet periods and the file times of logrotate, have
-//! quiet workers with numbered logs, have fewer descriptors than files, end with a stop during an outage of the
-//! store, or recover beside an old archive that is partly unreadable.
+//! quiet workers with numbered logs, have fewer descriptors than files, fill their volume, end with a stop during an
+//! outage of the store, or recover beside an old archive that is partly unreadable.
 //!
 //! `judge` defines which lines must be in the store exactly once. `TEST_SEEDS=100000` runs that many worlds, and
 //! `TEST_SEED=7` begins with seed 7. A single seed prints every event. `scripts` keeps the failures that seeds have found.
@@ -58,6 +58,8 @@ enum Extra {
     Outage,
     /// The process may keep only one to four files open.
     FewDescriptors,
+    /// The log volume is full from time to time, so that appends fail.
+    FullVolume,
     /// Lines are saved in the directory of their own day.
     Dates,
     /// Logs are quiet for long, and archives get the time of their log's last write, as with logrotate.
@@ -78,6 +80,9 @@ fn play(seed: u64, life: Life, bug: Option<Bug>, prints_events: bool) -> Result<
     }
     if life.extra == Some(Extra::Logrotate) {
         worlds[0].act_like_logrotate();
+    }
+    if life.extra == Some(Extra::FullVolume) {
+        worlds[0].use_small_volume();
     }
     let has_dates = life.extra == Some(Extra::Dates);
     if has_dates {
@@ -206,6 +211,11 @@ fn with_fewer_descriptors_than_files_every_loss_and_duplicate_is_counted() {
 }
 
 #[test]
+fn failed_appends_on_a_full_volume_repeat_no_line() {
+    play_seeds(SEEDS / 2, Some(Extra::FullVolume));
+}
+
+#[test]
 fn every_line_is_saved_once_in_the_dir_of_its_day() {
     play_seeds(SEEDS / 4, Some(Extra::Dates));
 }
@@ -295,6 +305,7 @@ fn planted_bugs_are_found() {
     for bug in Bug::ALL {
         let extra = match bug {
             Bug::NameAlone => Some(Extra::Workers),
+            Bug::NeverFull => Some(Extra::FullVolume),
             Bug::LongPause => Some(Extra::Outage),
             _ => None,
         };

@@ -48,9 +48,11 @@ mod scans;
 mod schedule;
 mod sequences;
 mod slot;
+mod space;
 mod streams;
 mod tickets;
 mod unidentified;
+mod volumes;
 mod wiped;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,7 +62,7 @@ use std::time::Duration;
 
 use timestamps::{MonotonicMs, WallMs, WallNs};
 
-use crate::disk::{Disk, File, Found, Inode, Stat, Writers};
+use crate::disk::{Disk, File, Found, Inode, Stat};
 use crate::generation::{Cause, Gap, Generation, Phase, UNCERTAIN_TIME};
 use crate::journal::{self, Entry, Journal, JournalState};
 use crate::period::Period;
@@ -87,6 +89,7 @@ use sequences::Sequences;
 pub use slot::Slot;
 use tickets::Tickets;
 use unidentified::UnidentifiedFile;
+use volumes::Volumes;
 
 /// The name by which users of log-sidecar select the log lines of this module.
 const LOG_TARGET: &str = "log_sidecar::tail";
@@ -170,6 +173,8 @@ pub struct Lag {
     pub unfinished_bytes: u64,
     /// How long the upload of the oldest unsaved bytes has been overdue.
     pub overdue: Duration,
+    /// Size of all deleted files that are open here, saved or not.
+    pub deleted_bytes: u64,
     /// Unsaved bytes of deleted files.
     pub pinned_bytes: u64,
     /// Size of deleted files that are saved, and stay open because a program may still write to them.
@@ -217,6 +222,7 @@ pub struct Tail<D: Disk> {
     /// When the drain began, if one is in progress.
     draining: Option<MonotonicMs>,
     scans: Scans,
+    volumes: Volumes,
 }
 
 // === impl Tail ===
@@ -253,6 +259,7 @@ impl<D: Disk> Tail<D> {
             lacks_descriptors: false,
             draining: None,
             scans: Scans::new(),
+            volumes: Volumes::default(),
         };
         tail.recall(recorded.generations.into_values().collect(), now);
         tail.recalled_sequences = tail.sequences.clone();
@@ -386,6 +393,7 @@ impl<D: Disk> Tail<D> {
         self.check_unidentified(now);
         self.poll_unseen(now);
         self.abandon_pinned(now);
+        self.free_full_volumes(now);
         self.neighbours.forget();
         self.update_lists(now);
     }
@@ -410,48 +418,6 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Closes the oldest deleted files until they fit `pinned_max`, and first those that are saved. A running upload
-    /// is not interrupted.
-    fn abandon_pinned(&mut self, now: Now) {
-        let Some(pinned_max) = self.policy.pinned_max else {
-            return;
-        };
-        self.update_lists(now);
-        let mut pinned_bytes = self.logs.sum(List::Pinned);
-        if pinned_bytes + self.logs.sum(List::Held) <= pinned_max {
-            return;
-        }
-        let pinned_slots = self.logs.all(List::Pinned);
-
-        let mut budget_bytes = pinned_max.saturating_sub(pinned_bytes);
-        for slot in self.logs.all(List::Held).into_iter().rev() {
-            let Some(log) = self.logs.get(&slot) else {
-                continue;
-            };
-            // Closing a file frees no space while another program has it open.
-            if matches!(log.writers(), Writers::Present | Writers::Likely) {
-                continue;
-            }
-            match budget_bytes.checked_sub(log.held()) {
-                Some(rest) => budget_bytes = rest,
-                None => {
-                    self.report_unknown_writers(slot);
-                    self.release(slot, Event::Abandoned, now);
-                }
-            }
-        }
-
-        for slot in pinned_slots {
-            if pinned_bytes <= pinned_max {
-                return;
-            }
-            if let Some(log) = self.logs.get(&slot).filter(|log| !log.is_uploading()) {
-                pinned_bytes -= log.pinned();
-                self.release(slot, Event::Abandoned, now);
-            }
-        }
-    }
-
     /// Checks the file of a log for changes and updates the log's state.
     fn poll_file(&mut self, slot: Slot, now: Now) {
         let log = self.logs.get(&slot);
@@ -473,7 +439,16 @@ impl<D: Disk> Tail<D> {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
+        let inode = log.generation.inode;
+        self.volumes.check(inode, file.as_ref(), now.monotonic);
         let stat = file.stat().ok();
+        if let (Some(stat), Some(followed)) = (&stat, log.state.followed_mut())
+            && !followed.is_unchanged(stat)
+            && self.volumes.was_full_since(inode, followed.polled_at)
+        {
+            // An append that fails for lack of space still changes the modification time.
+            followed.has_vague_time = true;
+        }
         let observation = match (&stat, log.state.followed()) {
             (Some(stat), Some(_)) if may_be_copy && stat.size > 0 => Observation::Replaced,
             (Some(stat), Some(followed)) if !stat.unclear => {
@@ -497,7 +472,8 @@ impl<D: Disk> Tail<D> {
         let polled_at = std::mem::replace(&mut followed.polled_at, now.monotonic);
         followed.stat.unclear = stat.unclear;
         match observation {
-            Observation::Unclear | Observation::Unchanged => {}
+            Observation::Unclear => {}
+            Observation::Unchanged => self.note_poll(slot, now),
             Observation::Comparing => followed.trust = Trust::Comparing,
             Observation::WrittenAgain => {
                 followed.trust = Trust::WrittenAgain {
@@ -525,9 +501,20 @@ impl<D: Disk> Tail<D> {
 
     /// Records a check that found the file as it was, so that the next one can wait.
     fn note_poll(&mut self, slot: Slot, now: Now) {
-        let log = self.logs.get_mut(&slot);
-        if let Some(followed) = log.and_then(|log| log.state.followed_mut()) {
-            followed.polled_at = now.monotonic;
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
+        };
+        let Some(followed) = log.state.followed_mut() else {
+            return;
+        };
+        followed.polled_at = now.monotonic;
+
+        let inode = log.generation.inode;
+        if let Some(file) = followed.file() {
+            self.volumes.check(inode, file.as_ref(), now.monotonic);
+        }
+        if log.is_unwritten && !self.volumes.was_full_since(inode, now.monotonic) {
+            self.write(slot);
         }
     }
 
@@ -601,7 +588,12 @@ impl<D: Disk> Tail<D> {
         if has_longer_head {
             log.generation.head = seen.head;
         }
-        if has_longer_head || is_compared {
+        // An entry for each failed append would use up the space that the journal has reserved on a full volume.
+        log.is_unwritten |= is_compared;
+        let is_full = self
+            .volumes
+            .was_full_since(log.generation.inode, now.monotonic);
+        if has_longer_head || log.is_unwritten && !is_full {
             self.write(slot);
         }
     }
@@ -837,10 +829,14 @@ impl<D: Disk> Tail<D> {
         let is_uncertain = generation.modified_at == UNCERTAIN_TIME;
         self.repeats.add_saved(&generation);
         log.generation = generation;
-        if let Some(followed) = log.state.followed()
-            && followed.has_vague_time
-        {
-            log.generation.modified_at = WallNs::ZERO;
+        if let Some(followed) = log.state.followed() {
+            let was_full = self.volumes.was_full_since(log.generation.inode, begun_at);
+            if followed.has_vague_time {
+                log.generation.modified_at = WallNs::ZERO;
+            } else if was_full && !is_uncertain && followed.trust == Trust::Known {
+                // After a restart, an append that failed during the upload must not look like a rewrite.
+                log.generation.modified_at = followed.stat.modified_at;
+            }
         }
 
         if is_uncertain {

@@ -9,6 +9,7 @@ mod outage;
 mod plan;
 mod script;
 mod store;
+mod volume;
 mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,7 @@ use testing::Rng;
 use self::inode::SimInode;
 use self::outage::Outage;
 use self::plan::{Plan, Purpose};
+use self::volume::Volume;
 use self::workers::Worker;
 use super::judge::Record;
 use crate::disk::Inode;
@@ -55,6 +57,8 @@ pub(super) enum Bug {
     NameAlone,
     /// A request to stop does not shorten the pause between two tries of an upload.
     LongPause,
+    /// A full volume is not noticed, so that a failed append looks like a rewrite.
+    NeverFull,
 }
 
 /// The simulated environment of the process: files, journal, store and clock.
@@ -95,6 +99,7 @@ struct State {
     record: Record,
     line_count: u64,
     workers: Vec<Worker>,
+    volume: Volume,
 
     /// The patterns of log-sidecar match rotated names too.
     matches_rotated: bool,
@@ -148,7 +153,7 @@ struct Copying {
 // === impl Bug ===
 
 impl Bug {
-    pub(super) const ALL: [Self; 7] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::NoWindow,
         Self::EndsAlone,
         Self::EarlyResponse,
@@ -156,6 +161,7 @@ impl Bug {
         Self::NoSync,
         Self::NameAlone,
         Self::LongPause,
+        Self::NeverFull,
     ];
 }
 
@@ -201,6 +207,7 @@ impl World {
             record: Record::default(),
             line_count: 0,
             workers: Vec::new(),
+            volume: Volume::default(),
             matches_rotated,
             has_report: !seed.is_multiple_of(3),
             adds_padding: seed.is_multiple_of(4),
@@ -302,6 +309,7 @@ impl World {
             // Files are deleted here only, where the process has no file open for a moment alone.
             state.delete();
             state.run_workers();
+            state.fill_or_free_volume();
         }
     }
 
@@ -445,6 +453,7 @@ impl State {
             file.read = 0..0;
             file.checked = 0..0;
         }
+        self.excuse_unrecorded_failed_appends(is_power_failure);
         self.excuse_unrecorded_erasures(is_power_failure);
         for worker in &mut self.workers {
             worker.was_noticed = false;

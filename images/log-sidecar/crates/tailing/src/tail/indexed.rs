@@ -29,6 +29,8 @@ pub(super) enum List {
     Unfinished,
     /// Logs by their number of bytes in the buffer.
     Buffered,
+    /// Deleted files by their size.
+    Deleted,
     /// Deleted files by their number of unsaved bytes.
     Pinned,
     /// Deleted files of this size that are saved and stay open.

@@ -32,7 +32,7 @@ pub(super) struct Log<F> {
     pub(super) grown_at: MonotonicMs,
     /// Since when the oldest unsaved bytes have been waiting.
     pub(super) due_since: Option<MonotonicMs>,
-    /// Whether a change during an upload still has to be written to the journal.
+    /// Whether a change during an upload or on a full volume still has to be written to the journal.
     pub(super) is_unwritten: bool,
     /// Progress of the check that the log is complete in the store, which precedes deleting the file.
     pub(super) proof: Proof,
@@ -118,8 +118,8 @@ pub(super) struct Followed<F> {
     pub(super) edge: Window,
     pub(super) polled_at: MonotonicMs,
     pub(super) trust: Trust,
-    /// Whether a later modification time proves nothing: the file was written to while it was compared, or its
-    /// application truncates the preallocated zeros when it exits.
+    /// Whether a later modification time proves nothing: the file was written to while it was compared, its
+    /// volume was full, or its application truncates the preallocated zeros when it exits.
     pub(super) has_vague_time: bool,
 }
 
@@ -288,6 +288,11 @@ impl<F> Followed<F> {
         }
     }
 
+    /// Whether the last check has verified the file, and a fresh `stat` shows no write since.
+    pub(super) fn is_unchanged(&self, stat: &Stat) -> bool {
+        self.trust == Trust::Known && stat.is_as_written(&self.stat)
+    }
+
     /// The file, if it is open.
     pub(super) fn file(&self) -> Option<&Arc<F>> {
         match &self.descriptor {
@@ -388,6 +393,14 @@ impl<F> Log<F> {
     pub(super) fn pinned(&self) -> u64 {
         match self.state {
             State::Deleted(..) => self.unsaved(),
+            _ => 0,
+        }
+    }
+
+    /// Size of a deleted file, saved or not.
+    pub(super) fn deleted_bytes(&self) -> u64 {
+        match &self.state {
+            State::Deleted(followed, _) => followed.stat.size,
             _ => 0,
         }
     }

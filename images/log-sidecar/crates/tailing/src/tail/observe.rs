@@ -63,17 +63,18 @@ impl<F: File> Log<F> {
         budget_bytes: u64,
         now: MonotonicMs,
     ) -> Observation {
-        let is_as_written = stat.is_as_written(&followed.stat);
-        match followed.trust {
-            Trust::Known if is_as_written => return Observation::Unchanged,
-            Trust::WrittenAgain { since } if is_as_written => {
-                return if since + WRITTEN_AGAIN_TIMEOUT <= now {
-                    Observation::Replaced
-                } else {
-                    Observation::Unclear
-                };
-            }
-            _ => {}
+        if followed.is_unchanged(stat) {
+            return Observation::Unchanged;
+        }
+        if let Trust::WrittenAgain { since } = followed.trust
+            && stat.is_as_written(&followed.stat)
+            && !followed.has_vague_time
+        {
+            return if since + WRITTEN_AGAIN_TIMEOUT <= now {
+                Observation::Replaced
+            } else {
+                Observation::Unclear
+            };
         }
         if stat.size < followed.stat.size {
             let since = match followed.trust {

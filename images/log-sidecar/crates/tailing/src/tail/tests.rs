@@ -3,6 +3,7 @@
 mod buffer;
 mod closing;
 mod copytruncate;
+mod full_volume;
 mod growth;
 mod line_ends;
 mod shred;
@@ -18,7 +19,7 @@ use redaction::Redaction;
 
 use super::*;
 use crate::digest::Digest;
-use crate::disk::{File, Inode, Neighbour};
+use crate::disk::{File, Inode, Neighbour, Writers};
 use crate::generation::Compression;
 use crate::journal::NullMedium;
 use crate::object::{Encoder, Label};
@@ -41,6 +42,8 @@ struct State {
     /// Number of `stat` calls on single files.
     stat_calls: usize,
     open_max: Option<usize>,
+    is_full: bool,
+    writers: Writers,
     deleted: Vec<PathBuf>,
     /// Deleted by others, and still open.
     unlinked: Vec<PathBuf>,
@@ -177,6 +180,14 @@ impl Disk for Files {
 
 impl File for Open {
     fn sync(&self) {}
+
+    fn is_on_full_volume(&self) -> bool {
+        self.0.0.lock().is_full
+    }
+
+    fn writers(&self) -> Writers {
+        self.0.0.lock().writers
+    }
 
     fn stat(&self) -> io::Result<Stat> {
         self.0.count_access();

@@ -169,6 +169,18 @@ fn overload() -> Result<()> {
     )
 }
 
+/// Lets the application go on writing to the full volume. The pauses give log-sidecar the time to take a failed
+/// append for a finished rewrite, and to upload the file again.
+fn fail_for_several_uploads(it: &Deployment) -> Result<()> {
+    for _ in 0..3 {
+        it.journal.rest()?.wait_for_failure("No space left")?;
+        it.pause_clients()?;
+        it.run("sleep 5")?;
+        it.resume_clients()?;
+    }
+    Ok(())
+}
+
 #[test]
 fn full_disk() -> Result<()> {
     cell(
@@ -180,7 +192,8 @@ fn full_disk() -> Result<()> {
             start(it)?;
             it.fill("demo", "logs", || {
                 it.journal.wait_for_failure("No space left")?;
-                it.status(LOGS).shows("warning...full")
+                it.status(LOGS).shows("warning...full")?;
+                fail_for_several_uploads(it)
             })?;
             check_archive(it)?;
             it.status(LOGS).is_ok()?;

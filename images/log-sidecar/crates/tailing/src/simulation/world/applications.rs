@@ -116,6 +116,9 @@ impl State {
         if copying.is_some_and(|copying| !self.may_write_during(&copying)) {
             return;
         }
+        if !self.try_append(index) {
+            return;
+        }
 
         for _ in 0..=self.rng.below(4) {
             self.line_count += 1;

@@ -171,6 +171,10 @@ impl File for SimFile {
         beginning.map(Some)
     }
 
+    fn is_on_full_volume(&self) -> bool {
+        self.world.state().is_volume_seen_full()
+    }
+
     fn writers(&self) -> Writers {
         self.world.state().writers(self.index)
     }
