@@ -15,8 +15,6 @@ use tokio::time::{Instant, sleep, timeout};
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// During a drain, a request is sent again when nothing was sent or received for this long.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
-/// Outside of a drain, the test of the store is repeated after this time.
-const PROBE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// Maximum number of copies of a request that wait at the same time. That is as many as are sent within the default
 /// grace period.
 const REQUESTS_MAX: usize = 12;
@@ -70,29 +68,6 @@ impl Hedging {
             if may_repeat && silent_since.elapsed() >= SILENT_AFTER {
                 requests.push(request());
                 silent_since = Instant::now();
-            }
-        }
-    }
-
-    /// Runs the test of the store, and starts another one whenever it takes long. Returns the first result. Traffic does
-    /// not postpone that, because it may consist of the retries for an object that the store has locked.
-    pub(super) async fn repeat_probe<T>(&self, probe: &impl AsyncFn() -> T) -> T {
-        let mut probes = FuturesUnordered::new();
-        probes.push(probe());
-        let mut started = Instant::now();
-        loop {
-            if let Ok(Some(result)) = timeout(CHECK_EVERY, probes.next()).await {
-                return result;
-            }
-            // Most of the attempts are reserved for a drain.
-            let (interval, probes_max) = if self.is_draining() {
-                (SILENT_AFTER, REQUESTS_MAX)
-            } else {
-                (PROBE_AGAIN_AFTER, REQUESTS_MAX / 4)
-            };
-            if probes.len() < probes_max && started.elapsed() >= interval {
-                probes.push(probe());
-                started = Instant::now();
             }
         }
     }

@@ -39,6 +39,8 @@ pub(crate) struct Remote {
     runtime: Handle,
     /// Whether the store prevents two processes from creating the same object. `None` until it was tested.
     fencing: Mutex<Option<Fencing>>,
+    /// Lets concurrent uploads share one test of the store.
+    test_lock: tokio::sync::Mutex<()>,
     /// Prefix in the store that has the objects of all writers.
     root: String,
     counters: Arc<Counters>,
@@ -86,6 +88,7 @@ impl Remote {
             inner,
             runtime,
             fencing: Mutex::default(),
+            test_lock: tokio::sync::Mutex::default(),
             root: config.root().to_owned(),
             hedging: Hedging::new(Arc::clone(&counters)),
             counters,
@@ -130,13 +133,11 @@ impl Remote {
     /// # Errors
     /// The store does not respond, or refuses objects.
     pub(crate) async fn fencing(&self) -> Result<Fencing, Failure> {
+        let _only_test = self.test_lock.lock().await;
         if let Some(fencing) = self.tested_fencing() {
             return Ok(fencing);
         }
-        let fencing = self
-            .hedging
-            .repeat_probe(&async || self.probe().await)
-            .await?;
+        let fencing = self.probe_briefly().await?;
         info!(fencing = fencing.as_str(), "tested the store");
         self.set_fencing(fencing);
         Ok(fencing)

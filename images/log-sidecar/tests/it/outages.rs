@@ -5,6 +5,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::thread;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use testing::server::{Server, respond};
@@ -86,14 +88,14 @@ fn no_line_is_lost_at_a_start_or_a_stop_around_an_outage() {
     stop_as_a_sidecar_of_a_pod(&Outage::new(store));
 }
 
-/// The store locks the first test object: at once, after the concurrent writes, or before the deletion.
+/// The store locks the first test object: at once, after its creation, or before the deletion.
 #[test]
 fn a_hanging_probe_is_repeated_within_the_grace_period() {
     let dir = tempfile::tempdir().unwrap();
     let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
     };
-    for served_max in [0, 8, 9] {
+    for served_max in [0, 1, 2] {
         let first_path = OnceLock::new();
         let served = AtomicUsize::new(0);
         let proxy = Server::streaming(move |request, client| {
@@ -111,6 +113,41 @@ fn a_hanging_probe_is_repeated_within_the_grace_period() {
         rig.write("a.log", &lines(0..5));
         rig.finish(rig.start(), 5);
     }
+}
+
+/// A proxy that serves one request at a time, each after a delay, and counts the requests for test objects.
+#[expect(clippy::disallowed_methods, reason = "the delay makes the store slow")]
+fn slow_store(port: u16, delay: Duration) -> (Server, Arc<Mutex<usize>>) {
+    let test_requests = Arc::new(Mutex::new(0));
+    let counter = Arc::clone(&test_requests);
+    let proxy = Server::streaming(move |request, client| {
+        let mut count = counter.lock();
+        *count += usize::from(request.path.contains("/.probe/"));
+        thread::sleep(delay);
+        drop(count);
+        request.forward(SocketAddr::from(([127, 0, 0, 1], port)), client)
+    });
+    (proxy, test_requests)
+}
+
+#[test]
+fn the_test_of_a_slow_store_leaves_time_for_the_uploads() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
+        return;
+    };
+    let (proxy, test_requests) = slow_store(port, Duration::from_millis(600));
+    let rig = Rig::s3(
+        &format!("http://{}", proxy.address),
+        &seaweed::own_bucket(),
+        "",
+    );
+    rig.write("a.log", &lines(0..5));
+    rig.drain();
+
+    // The test takes three requests. On a busy machine, some of them are hedged.
+    assert!(*test_requests.lock() < 10, "{test_requests:?}");
+    assert_eq!(rig.text(), lines(0..5));
 }
 
 /// The kubelet may kill a sidecar at any moment of its stop, so the termination message must be true all the time.

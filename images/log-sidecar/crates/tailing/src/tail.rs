@@ -670,8 +670,9 @@ impl<D: Disk> Tail<D> {
             }
             (State::Missing(ended) | State::Deleted(_, ended) | State::Replaced(ended), phase) => {
                 let is_over = self.is_over(slot, log, now);
-                // A drain cannot wait, so one complete search for a copy is enough.
-                let was_searched = self.scans.has_searched_since(ended.scans);
+                // A drain cannot wait, so one complete search for a copy is enough, unless a loss would be recorded.
+                let was_searched = self.scans.has_searched_since(ended.scans)
+                    && (!log.has_unrecorded_loss() || self.has_no_copy(slot, log));
                 // Without birth times, a restart must compare the log's own file, which may outlast a search.
                 let own_file = self.unidentified_files.get(&generation.inode);
                 let is_compared = own_file.is_some_and(|file| file.unsaved() > 0);
@@ -711,6 +712,13 @@ impl<D: Disk> Tail<D> {
 
     /// Whether the search for a file that continues this log can stop.
     fn is_over(&self, slot: Slot, log: &Log<D::File>, now: Now) -> bool {
+        self.is_quiet_for_long(log, now)
+            && self.has_no_copy(slot, log)
+            && !self.has_predecessor(&log.generation)
+    }
+
+    /// Whether a whole search has found no file in which this log may continue.
+    fn has_no_copy(&self, slot: Slot, log: &Log<D::File>) -> bool {
         let Some(ended) = log.state.ended() else {
             return false;
         };
@@ -718,11 +726,9 @@ impl<D: Disk> Tail<D> {
         // A file that is still decompressed or compared may turn out to be a copy.
         let may_continue = |key| self.unidentified_with(&key).next().is_some();
         self.scans.since(ended.scans) >= 2
-            && self.is_quiet_for_long(log, now)
             && !may_continue(Key::CopyOf(slot))
             && !may_continue(Key::Unsaved(log.stream()))
             && !may_continue(Key::Path(&generation.path))
-            && !self.has_predecessor(generation)
     }
 
     /// Whether the log before this one in the same file is still known. After a restart, only its successor shows that

@@ -110,6 +110,11 @@ impl Process<'_> {
         self.jobs.len()
     }
 
+    /// Begins a drain, but leaves the further actions to the caller.
+    pub(super) fn request_stop(&mut self) {
+        self.tail.drain(now(self.world));
+    }
+
     /// Carries out the action of a turn.
     pub(super) fn act(&mut self, action: Action) {
         let Self {

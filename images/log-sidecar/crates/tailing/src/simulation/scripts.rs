@@ -457,3 +457,38 @@ fn a_short_copy_takes_over_after_a_crash_that_follows_the_truncation() {
         Any,
     ]);
 }
+
+#[test]
+fn a_drain_records_no_loss_of_lines_that_a_compressed_copy_has() {
+    for interruption in [Search, CrashAt(Crash::BeforeUpload)] {
+        let worlds = [World::scripted(true, false)];
+        let world = &worlds[0];
+        let script = [
+            App(WriteMuch),
+            Save,
+            App(Write),
+            App(Rename),
+            Search,
+            interruption,
+            App(Compress),
+        ];
+        process::run(world, START, |process| follow(world, process, &script));
+        world.start_again(false);
+
+        process::run(world, START, |process| {
+            process.request_stop();
+            // A drain searches several times while a file is decompressed or an upload is looked up.
+            for action in [
+                Action::Search,
+                Action::BeginUpload,
+                Action::Search,
+                Action::Search,
+            ] {
+                process.act(action);
+            }
+            process.drain(DRAIN_TURNS_MAX);
+        });
+        judge::check_store(&worlds).unwrap();
+        assert!(world.record().counted_losses.is_empty(), "{interruption:?}");
+    }
+}
