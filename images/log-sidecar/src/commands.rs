@@ -99,7 +99,7 @@ pub(crate) fn run(subcommand: &ArchiveSubcommand, config: &Config) -> Result<Exi
         }
         ArchiveSubcommand::Prune(args) => {
             with_existing_store(&runtime, config, &args.common, async |command| {
-                command.prune(args.keep).await
+                command.prune(args).await
             })
         }
     }

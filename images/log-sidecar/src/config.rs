@@ -25,6 +25,9 @@ pub(crate) use args::{Args, OwnSubcommand, command};
 pub(crate) use file::read_settings;
 pub(crate) use object_storage::StoreConfig;
 
+/// The placeholders that come from the environment, unless the path of a log has them.
+pub(crate) const PROCESS_NAMES: [&str; 3] = ["namespace", "pod", "host"];
+
 /// The configuration of the process.
 #[derive(Debug)]
 pub(crate) struct Config {
@@ -107,10 +110,16 @@ impl Logs {
     /// Name of the stream, with names in braces. The id of a Docker container is written as `{container}`.
     #[must_use]
     pub(crate) fn stream_template(&self) -> String {
+        self.with_container_for_id(&self.stream)
+    }
+
+    /// Writes the id of a Docker container in a template as `{container}`.
+    #[must_use]
+    pub(crate) fn with_container_for_id(&self, template: &str) -> String {
         if self.is_docker {
-            return self.stream.replace("{id}", "{container}");
+            return template.replace("{id}", "{container}");
         }
-        self.stream.to_string()
+        template.to_owned()
     }
 
     /// Prefix of the stream in the store, with names in braces such as `{date}`.
@@ -131,7 +140,7 @@ fn filled(template: &Arc<str>, captures: &Captures) -> Arc<str> {
 }
 
 /// The names in braces of a template.
-fn names(template: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn names(template: &str) -> impl Iterator<Item = &str> {
     template
         .split('{')
         .skip(1)
@@ -185,7 +194,7 @@ fn needs_file(loaded: &Loaded<Args>) -> bool {
 }
 
 /// Reads the value of a placeholder such as `{pod}` from the environment.
-fn placeholder_value(name: &str, env: &dyn Environment) -> Option<String> {
+pub(crate) fn placeholder_value(name: &str, env: &dyn Environment) -> Option<String> {
     let variables: &[&str] = match name {
         "namespace" => &["POD_NAMESPACE"],
         "pod" => &["POD_NAME", "HOSTNAME"],

@@ -37,16 +37,18 @@ impl Templates {
     /// prefix is ambiguous, as `kube-system-dns` is for `{namespace}-{pod}`, and none if it fits no template.
     pub(crate) fn owners(&self, prefix: &str) -> Vec<Owner> {
         let (stream_prefix, _generation) = prefix.rsplit_once('/').unwrap_or_default();
-        let mut owners = Vec::new();
-        for template in &self.0 {
-            let mut matches: Vec<_> = template.matches(stream_prefix).iter().map(owner).collect();
-            if matches.iter().any(is_valid_in_kubernetes) {
-                matches.retain(is_valid_in_kubernetes);
-            }
-            owners.append(&mut matches);
-        }
-        owners
+        let owners = |template: &KeyTemplate| possible_owners(&template.matches(stream_prefix));
+        self.0.iter().flat_map(owners).collect()
     }
+}
+
+/// Returns the owners for all ways in which one template matches a prefix.
+pub(crate) fn possible_owners(matches: &[Values<'_>]) -> Vec<Owner> {
+    let mut owners: Vec<_> = matches.iter().map(owner).collect();
+    if owners.iter().any(is_valid_in_kubernetes) {
+        owners.retain(is_valid_in_kubernetes);
+    }
+    owners
 }
 
 /// Returns the names on which all possible owners of a log agree.

@@ -1,48 +1,63 @@
 //! `prune`: deletes the generations that have not grown for a given time.
 
-use std::time::Duration;
+mod own_logs;
+mod scope;
+
+use std::io::{self, Write};
 
 use anyhow::Result;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use management::Progress;
-use tailing::archive::REQUESTS;
+use serde_json::json;
+use tailing::archive::{REQUESTS, Saved};
 
-use super::StoreCommand;
-use super::walk::{Need, Opened, Walk};
+use super::read::timestamp;
+use super::walk::{Need, Opened, Piece, Walk};
+use super::{StoreCommand, print_note};
 use crate::clock::wall_time;
+use crate::config::args::PruneArgs;
 
 impl StoreCommand<'_> {
-    pub(super) async fn prune(&self, keep: Duration) -> Result<bool> {
+    pub(super) async fn prune(&self, args: &PruneArgs) -> Result<bool> {
+        let now = wall_time();
+        let cut_off = now - args.keep;
+        let action = if args.dry_run {
+            "dry run: listing"
+        } else {
+            "deleting"
+        };
+        print_note(&format!(
+            "{action} logs whose last upload was before {:.0}",
+            timestamp(cut_off)
+        ));
+
+        let selection = if args.include_foreign {
+            self.listed_of(&self.owners(&args.owner)?).await?
+        } else {
+            self.own_logs(&args.owner).await?
+        };
         // A log without a seal may still grow, unless no process has sealed it for a long time.
         let dead_after = 2 * self.config.policy.idle;
         let judge = |opened: &Opened| {
-            let age = wall_time().since(opened.totals.last_upload);
-            let is_expired = age > keep && (opened.saved.sealed || age > dead_after);
-            is_expired.then_some(Need::Wanted)
+            let last_upload = opened.totals.last_upload;
+            let has_ended = opened.saved.sealed || now.since(last_upload) > dead_after;
+            (last_upload < cut_off && has_ended).then_some(Need::Wanted)
         };
-        let walk = Walk::open(&self.store, self.listed().await?, None, judge).await?;
+        let walk = Walk::open(&self.store, selection, None, judge).await?;
 
         let mut progress = Progress::new("generations deleted", walk.entries.len());
         let mut generations = 0;
         let mut objects = 0;
         walk.for_each_batch(async |batch| {
             for piece in batch.iter().flat_map(|section| &section.pieces) {
-                let deletions =
-                    stream::iter(&piece.saved.objects).map(|it| self.store.delete(&it.listed.key));
-                deletions
-                    .buffer_unordered(REQUESTS)
-                    .try_collect::<()>()
-                    .await?;
-                objects += piece.saved.objects.len() as u64;
-                // The seal is deleted last. If the command is interrupted, the seal still shows how many objects
-                // are missing.
-                if piece.is_last() {
-                    for key in &piece.saved.seal_keys {
-                        self.store.delete(key).await?;
-                    }
-                    generations += 1;
-                    progress.step(1);
+                if !args.dry_run {
+                    self.delete(piece).await?;
+                    progress.step(piece.is_last().into());
+                } else if piece.is_last() {
+                    self.print_expired(&piece.saved)?;
                 }
+                objects += piece.saved.objects.len() as u64;
+                generations += u64::from(piece.is_last());
             }
             Ok(())
         })
@@ -53,5 +68,33 @@ impl StoreCommand<'_> {
             &[("generations", generations), ("objects", objects)],
         )?;
         Ok(false)
+    }
+
+    async fn delete(&self, piece: &Piece) -> Result<()> {
+        let deletions =
+            stream::iter(&piece.saved.objects).map(|it| self.store.delete(&it.listed.key));
+        deletions
+            .buffer_unordered(REQUESTS)
+            .try_collect::<()>()
+            .await?;
+
+        // The seal is deleted last. If the command is interrupted, the seal still shows how many objects are missing.
+        if piece.is_last() {
+            for key in &piece.saved.seal_keys {
+                self.store.delete(key).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn print_expired(&self, saved: &Saved) -> io::Result<()> {
+        let prefix = format!("{}/", saved.dir);
+        let origin = &saved.seal.origin;
+        let line = if self.json {
+            json!({"prefix": prefix, "stream": origin.stream, "file": origin.name}).to_string()
+        } else {
+            format!("would delete {prefix} ({})", origin.name)
+        };
+        writeln!(io::stdout(), "{line}")
     }
 }

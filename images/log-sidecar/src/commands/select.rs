@@ -75,6 +75,17 @@ impl StoreCommand<'_> {
             report_foreign_prefixes(&selection, &owners.templates);
         }
 
+        self.keep_owners(&mut selection, owners, |dir| owners.templates.owners(dir))?;
+        Ok(selection)
+    }
+
+    /// Keeps the generations of the wanted owners. `owners_of` returns the possible owners of a directory.
+    pub(super) fn keep_owners(
+        &self,
+        selection: &mut Selection,
+        owners: &Owners<'_>,
+        owners_of: impl Fn(&str) -> Vec<Owner>,
+    ) -> Result<(), ConfigError> {
         let mut earlier_flags: Vec<_> = self
             .streams
             .iter()
@@ -82,13 +93,13 @@ impl StoreCommand<'_> {
             .collect();
         for (index, filter) in owners.filters.iter().enumerate() {
             filter.apply(
-                &mut selection,
-                |dir| owners.candidates(dir, index),
+                selection,
+                |dir| owners.filtered(owners_of(dir), index),
                 &earlier_flags,
             )?;
             earlier_flags.push(format!("--{} {}", filter.kind, filter.pattern));
         }
-        Ok(selection)
+        Ok(())
     }
 }
 
@@ -146,12 +157,11 @@ fn report_foreign_prefixes(selection: &Selection, templates: &Templates) {
 impl Owners<'_> {
     /// The owner of the selected generation in this directory.
     pub(super) fn of(&self, dir: &str) -> Owner {
-        certain_names(&self.candidates(dir, self.filters.len()))
+        certain_names(&self.filtered(self.templates.owners(dir), self.filters.len()))
     }
 
     /// The possible owners that pass the first filters.
-    fn candidates(&self, dir: &str, filter_count: usize) -> Vec<Owner> {
-        let mut owners = self.templates.owners(dir);
+    fn filtered(&self, mut owners: Vec<Owner>, filter_count: usize) -> Vec<Owner> {
         owners.retain(|owner| {
             self.filters[..filter_count]
                 .iter()

@@ -59,7 +59,7 @@ pub(crate) enum ArchiveSubcommand {
     /// Download each object to a separate file
     #[command(defer(without_flags_of_process))]
     Export(ExportArgs),
-    /// Delete old logs from the store
+    /// Delete this configuration's old logs from the store
     #[command(defer(without_flags_of_process))]
     Prune(PruneArgs),
 }
@@ -244,9 +244,17 @@ pub(crate) struct ExportArgs {
 pub(crate) struct PruneArgs {
     #[command(flatten)]
     pub(crate) common: CommonArgs,
-    /// Delete logs that have not grown for this long, such as 90d
+    #[command(flatten)]
+    pub(crate) owner: OwnerArgs,
+    /// Delete logs that have not grown for this long, such as 90d; 6m means six minutes
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub(crate) keep: Duration,
+    /// List the logs that would be deleted, and delete nothing
+    #[arg(id = "dry-run", long, num_args = 0)]
+    pub(crate) dry_run: bool,
+    /// Also delete the logs of other configurations: all that are below the fixed directories of store.url
+    #[arg(id = "include-foreign", long, num_args = 0)]
+    pub(crate) include_foreign: bool,
 }
 
 /// The command line.

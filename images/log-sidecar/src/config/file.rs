@@ -15,7 +15,7 @@ use tailing::seal::Layout;
 use tailing::tail::{PartialLine, Policy};
 
 use super::keys::{FileKeys, LogKeys, LogStoreKeys, NAME, Preset, RedactValue, SpareValue};
-use super::{Config, DateFrom, Logs, Spare, StoreConfig, names, placeholder_value};
+use super::{Config, DateFrom, Logs, PROCESS_NAMES, Spare, StoreConfig, names, placeholder_value};
 use crate::pattern::{Exclude, Pattern};
 use crate::times::{Description, Descriptions};
 
@@ -200,7 +200,7 @@ fn logs(
         if is_filled_later || path.names().any(|known| known == named) {
             continue;
         }
-        if !["namespace", "pod", "host"].contains(&named) {
+        if !PROCESS_NAMES.contains(&named) {
             if is_variable(named, &store.prefix) {
                 continue;
             }

@@ -28,6 +28,7 @@ mod offered;
 mod old_archive;
 mod outages;
 mod pods;
+mod pruning;
 mod reading;
 mod readme;
 mod refusals;

@@ -443,6 +443,12 @@ pub fn escaped(bytes: &[u8]) -> String {
     text
 }
 
+/// Whether [`escaped`] can return this text.
+#[must_use]
+pub fn is_escaped(text: &str) -> bool {
+    escaped(&unescaped(text)) == text
+}
+
 /// Stores paths in JSON, also those that are not valid UTF-8.
 mod any_path {
     use std::ffi::OsString;

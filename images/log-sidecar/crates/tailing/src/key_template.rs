@@ -90,6 +90,11 @@ impl<'a> Values<'a> {
             .map(|(_, value)| *value)
     }
 
+    /// The name of each placeholder, and the text that stands for it.
+    pub fn iter(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.0.iter().copied()
+    }
+
     fn allows(&self, name: &str, value: &str) -> bool {
         if let Some(earlier) = self.get(name) {
             return value == earlier;
