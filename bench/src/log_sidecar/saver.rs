@@ -235,8 +235,6 @@ impl<'b> Saver<'b> {
         let arguments = format!("{words} --config {}/log-sidecar.yml", home.display());
         let cores = &self.bench.layout.tested;
         let mut command = child::command(&self.program.path, &arguments, cores, home);
-        // The image sets this variable.
-        command.env("MIMALLOC_PURGE_DELAY", "0");
         command.env("AWS_ACCESS_KEY_ID", "any");
         command.env("AWS_SECRET_ACCESS_KEY", "any");
         command

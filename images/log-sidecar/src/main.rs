@@ -4,9 +4,6 @@ use std::process::ExitCode;
 
 use management::commit;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     commit::set(commit::of_build!());
     log_sidecar::app::main()

@@ -5,10 +5,11 @@
 
 pub mod chunks;
 
-use std::io::{self, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use timestamps::WallNs;
 
@@ -18,6 +19,9 @@ use crate::prefix::Prefix;
 
 /// Maximum number of bytes in a [`Window`].
 pub const WINDOW_BYTES: u64 = 1024;
+
+/// Number of bytes that are read at a time for a comparison. Such a buffer stays in the CPU's cache.
+const COMPARISON_BUFFER_BYTES: usize = 32 * 1024;
 
 /// Endings of the names of compressed files.
 const COMPRESSED_EXTENSIONS: [&[u8]; 7] =
@@ -146,6 +150,26 @@ pub fn beginning_now<F: File + ?Sized>(file: &F, end: u64) -> io::Result<Beginni
         prefix,
         modified_at,
     })
+}
+
+/// Whether a file has these pieces, one after the other, beginning at `offset`.
+pub(crate) fn has_bytes_at(file: &impl File, offset: u64, pieces: &[Bytes]) -> io::Result<bool> {
+    let length: usize = pieces.iter().map(Bytes::len).sum();
+    let range = FileReader { file, at: offset }.take(length as u64);
+    let mut reader = BufReader::with_capacity(length.min(COMPARISON_BUFFER_BYTES), range);
+    for piece in pieces {
+        let mut expected = &piece[..];
+        while !expected.is_empty() {
+            let found = reader.fill_buf()?;
+            let count = found.len().min(expected.len());
+            if count == 0 || found[..count] != expected[..count] {
+                return Ok(false);
+            }
+            reader.consume(count);
+            expected = &expected[count..];
+        }
+    }
+    Ok(true)
 }
 
 /// Whether a name is that of a compressed file.

@@ -44,7 +44,7 @@ pub struct Part<F> {
     pub edge: Window,
     /// The first unsaved bytes, as far as the last check kept them. The upload requires them to be unchanged
     /// too, because a rewritten file may have the same end.
-    pub recent: Vec<u8>,
+    pub recent: Vec<Bytes>,
     /// Time of the last write to the file.
     pub modified_at: WallNs,
 }
@@ -522,11 +522,8 @@ impl<S: Store> Saver<'_, S> {
 
 /// Whether a file still has the content of the last poll.
 fn is_as_seen<F: File>(part: &Part<F>) -> bool {
-    let has_recent = part.recent.is_empty() || {
-        let mut file_bytes = vec![0; part.recent.len()];
-        let result = part.source.read_at(&mut file_bytes, part.generation.saved);
-        result.is_ok() && file_bytes == part.recent
-    };
+    let has_recent =
+        disk::has_bytes_at(&part.source, part.generation.saved, &part.recent).unwrap_or(false);
     has_recent && part.source.still_has(&part.edge)
 }
 

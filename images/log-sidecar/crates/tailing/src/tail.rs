@@ -849,10 +849,8 @@ impl<D: Disk> Tail<D> {
             // The bytes in memory may belong to other content than the saved one.
             log.recent = None;
             log.mark_unverified();
-        } else if log.generation.saved > previous_end
-            && let Some(recent) = &mut log.recent
-        {
-            recent.saved_at = now.monotonic;
+        } else if log.generation.saved > previous_end {
+            log.note_saved(now.monotonic);
         }
 
         // Saved bytes are kept only while there is room for those that are not saved. Beside other logs, the last

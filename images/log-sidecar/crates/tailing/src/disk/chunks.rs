@@ -2,7 +2,7 @@
 //! slowly growing file are compressed, because they wait long for their upload and are rarely read.
 
 use std::io;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -51,11 +51,27 @@ impl Chunks {
         Some(Self { start, end, chunks })
     }
 
-    /// Adds the range that follows this one.
-    pub(crate) fn append(&mut self, mut next: Self) {
-        if COMPRESSED_ADDITION_BYTES.contains(&(next.end - next.start)) {
-            next.chunks.iter_mut().for_each(Chunk::compress);
+    /// Compresses a new range, if its size shows that the file grows slowly.
+    pub(crate) fn compress_if_slow(&mut self) {
+        if COMPRESSED_ADDITION_BYTES.contains(&(self.end - self.start)) {
+            self.chunks.iter_mut().for_each(Chunk::compress);
         }
+    }
+
+    /// Decompresses the pieces with bytes of this range, which will be read often.
+    pub(crate) fn decompress(&mut self, range: Range<u64>) {
+        let mut start = self.start;
+        for chunk in &mut self.chunks {
+            let end = start + chunk.len() as u64;
+            if start < range.end && range.start < end {
+                *chunk = Chunk::Plain(chunk.plain());
+            }
+            start = end;
+        }
+    }
+
+    /// Adds the range that follows this one.
+    pub(crate) fn append(&mut self, next: Self) {
         self.end = next.end;
         self.chunks.extend(next.chunks);
     }
@@ -150,7 +166,9 @@ mod tests {
         let mut chunks = Chunks::read(0, 0, read_at).unwrap();
         for addition in text.chunks(step) {
             let end = chunks.end + addition.len() as u64;
-            chunks.append(Chunks::read(chunks.end, end, read_at).unwrap());
+            let mut added = Chunks::read(chunks.end, end, read_at).unwrap();
+            added.compress_if_slow();
+            chunks.append(added);
         }
         chunks
     }
@@ -195,6 +213,7 @@ mod tests {
                 let from = start + rng.below(text.len() - start + 1);
                 let mut buffer = vec![0; rng.below(2 * step)];
                 let to = text.len().min(from + buffer.len());
+                chunks.decompress(from as u64..from.midpoint(to) as u64);
                 let length = chunks.read_at(&mut buffer, from as u64);
                 assert!(buffer[..length] == text[from..to], "{step}, {from}..{to}");
             }

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use timestamps::MonotonicMs;
+
 use super::copies::ROTATION_TIMEOUT;
 use super::indexed::List;
 use super::log::Log;
@@ -59,13 +61,28 @@ impl<D: Disk> Tail<D> {
 
 impl<F> Log<F> {
     /// Adds the bytes that follow [`Log::buffered_end`].
-    pub(super) fn remember(&mut self, added: Chunks) {
+    pub(super) fn remember(&mut self, mut added: Chunks) {
+        let is_compared = self.compared_range().contains(&added.start);
         match &mut self.recent {
-            Some(recent) => recent.bytes.append(added),
+            Some(recent) => {
+                if !is_compared {
+                    added.compress_if_slow();
+                }
+                recent.bytes.append(added);
+            }
             None => {
                 let before = self.generation.content.clone();
                 self.recent = Some(Box::new(Recent::new(added, before)));
             }
+        }
+    }
+
+    /// Notes that more bytes are saved, so that the checks compare later ones with the file.
+    pub(super) fn note_saved(&mut self, now: MonotonicMs) {
+        let compared_range = self.compared_range();
+        if let Some(recent) = &mut self.recent {
+            recent.saved_at = now;
+            recent.bytes.decompress(compared_range);
         }
     }
 

@@ -1,7 +1,9 @@
 //! One log: what is saved of it, and the state of its file.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use timestamps::MonotonicMs;
 
 use super::names::file_name;
@@ -450,17 +452,17 @@ impl<F> Log<F> {
         }
     }
 
-    /// The first unsaved bytes, as far as they are in memory. A file that no longer has them was rewritten.
-    pub(super) fn unsaved_bytes(&self) -> Vec<u8> {
+    /// The offsets of the bytes that each check compares with the file. The buffer keeps these bytes uncompressed.
+    pub(super) fn compared_range(&self) -> Range<u64> {
         let saved = self.generation.saved;
-        let buffered_bytes = self.buffered_end().saturating_sub(saved);
-        let mut bytes = vec![0; buffered_bytes.min(COMPARED_BYTES) as usize];
-        let length = self
-            .recent
-            .as_ref()
-            .map_or(0, |it| it.bytes.read_at(&mut bytes, saved));
-        bytes.truncate(length);
-        bytes
+        saved..saved + COMPARED_BYTES
+    }
+
+    /// The first unsaved bytes, as far as they are in memory. A file that no longer has them was rewritten.
+    pub(super) fn unsaved_bytes(&self) -> Vec<Bytes> {
+        let Range { start, end } = self.compared_range();
+        let recent = self.recent.as_ref().filter(|it| it.bytes.start <= start);
+        recent.map_or_else(Vec::new, |it| it.bytes.slices(start, end).collect())
     }
 
     /// The offset up to which the log is saved or in memory.

@@ -7,7 +7,7 @@ use timestamps::{MonotonicMs, WallNs};
 use super::log::{Followed, Log, Trust};
 use super::opening::{Opening, read_opening};
 use crate::disk::chunks::Chunks;
-use crate::disk::{File, Stat, WINDOW_BYTES, Window};
+use crate::disk::{File, Stat, WINDOW_BYTES, Window, has_bytes_at};
 use crate::generation::{Generation, UNCERTAIN_TIME};
 use crate::prefix::Prefix;
 
@@ -154,11 +154,9 @@ impl<F: File> Log<F> {
         if !has_window(&self.generation.head)? || !has_window(&followed.edge)? {
             return Err(Observation::Replaced);
         }
-        let unsaved = self.unsaved_bytes();
-        let mut file_bytes = vec![0; unsaved.len()];
-        match file.read_at(&mut file_bytes, self.generation.saved) {
-            Ok(length) if file_bytes[..length] == unsaved => Ok(()),
-            Ok(_) => Err(Observation::Replaced),
+        match has_bytes_at(file, self.generation.saved, &self.unsaved_bytes()) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(Observation::Replaced),
             Err(_) => Err(Observation::Unclear),
         }
     }

@@ -87,3 +87,33 @@ fn an_explicit_age_is_not_undercut() {
     (0..10).for_each(|second| run(&mut tail, &store, second));
     assert_eq!(saved_bytes(&store), 0);
 }
+
+#[test]
+fn each_version_of_a_file_is_saved_if_only_its_middle_changes_between_uploads() {
+    for (half_kilobytes, added_kilobytes) in [(50, 0), (50, 1), (400, 0), (400, 1)] {
+        let files = Files::default();
+        let store = Objects::default();
+        let mut tail = tail_with_defaults(&files);
+        for version in 0..3 {
+            let before = kilobytes(half_kilobytes);
+            let after = kilobytes(half_kilobytes + version * added_kilobytes);
+            let start = 1 + 5 * version as u64;
+            files.0.lock().texts.clear();
+            files.write(
+                "a.log",
+                &format!("{before}version {version}\n{after}"),
+                start * 1000,
+            );
+            (start..start + 5).for_each(|second| run(&mut tail, &store, second));
+        }
+        (16..90).for_each(|second| run(&mut tail, &store, second));
+
+        let mut versions = lines(&store);
+        versions.retain(|line| line.starts_with("version"));
+        assert_eq!(
+            versions,
+            ["version 0", "version 1", "version 2"],
+            "{half_kilobytes} KB, {added_kilobytes} KB more"
+        );
+    }
+}
