@@ -244,8 +244,8 @@ fn observe(handle: &Handle, tailer: &Arc<Tailer>, runtime: &tokio::runtime::Hand
     handle.set_network(tailer.store.counters());
     let described_tailer = Arc::clone(tailer);
     handle.add_status(move |facts| status::describe(&described_tailer, facts));
-    if let Some(dir) = tailer.config.store.url().strip_prefix("file://") {
-        handle.add_data_dir("the archive", dir.as_ref());
+    if tailer.config.store.scheme == "file" {
+        handle.add_data_dir("the archive", tailer.config.store.place.as_ref());
     }
     handle.set_remedy(
         "saving",
