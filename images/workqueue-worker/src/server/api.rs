@@ -2,6 +2,7 @@
 
 mod bodies;
 mod buckets;
+mod garbage;
 mod masking;
 mod members;
 mod openapi;
@@ -9,7 +10,7 @@ mod page;
 mod results;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use axum::body::Body;
@@ -25,8 +26,7 @@ use futures_util::{TryStreamExt, stream};
 use management::secret::redact_text;
 use management::{Problem, Slot, refuse_browsers};
 use queue::{
-    CauseList, Changed, Checked, Collected, Content, Leftovers, Reply, Request, RunList,
-    StageStatus, Submission, UnusedEdit, ask,
+    CauseList, Checked, Content, Reply, Request, RunList, StageStatus, Submission, UnusedEdit, ask,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -45,8 +45,6 @@ use crate::server::broker::{Broker, WorkerList, release};
 use crate::storage::blobs::Blobs;
 
 const LOG_TARGET: &str = "workqueue_worker::api";
-/// Age from which on a blob that no item needs is removed. A worker reports its blobs earlier, or never.
-const BLOB_AGE: Duration = Duration::from_hours(1);
 /// How long a request for the causes of dead-lettered items may take. After this time, the response has the causes
 /// that were found so far.
 const CAUSES_WITHIN: Duration = Duration::from_millis(500);
@@ -326,35 +324,6 @@ impl Api {
             }
         }
         Ok(checked)
-    }
-
-    /// Removes items that ended long ago, and blobs of this queue that no item needs.
-    pub(crate) async fn collect(&self) -> Result<Collected> {
-        if self.blobs.has_to_remember() {
-            self.blobs.remember(self.broker.ask(ask::Blobs).await?);
-        }
-        let Changed { changed, .. } = self.broker.ask(ask::Forget(self.retention)).await?;
-        // The time is read before the list of needed blobs, so blobs that are not on the list yet are newer.
-        let before = SystemTime::now() - BLOB_AGE;
-        let needed = self.broker.ask(ask::Blobs).await?;
-        let removed = self.blobs.sweep(&needed, before).await?;
-        let Collected { blobs, bytes, .. } = removed;
-        if blobs > 0 {
-            tracing::info!(
-                target: LOG_TARGET,
-                blobs,
-                bytes,
-                "removed stored files (blobs) that no item needs"
-            );
-        }
-        Ok(Collected { changed, ..removed })
-    }
-
-    /// Lists blobs that no item needs, and removes nothing.
-    async fn leftovers(&self) -> Result<Leftovers> {
-        let before = SystemTime::now() - BLOB_AGE;
-        let needed = self.broker.ask(ask::Blobs).await?;
-        self.blobs.leftovers(&needed, before).await
     }
 }
 

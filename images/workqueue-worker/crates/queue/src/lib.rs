@@ -28,8 +28,8 @@ pub use item::{
 pub use list::{Element, List};
 pub use machine::{
     Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Counters,
-    Events, Held, IDS_MAX, IMPORT_UNFINISHED, Known, KnownItem, Leftover, Leftovers, NamedRun,
-    Outcome, OutputPath, Overwrite, Page, Pause, PlannedOutput, Published, PublishedFile,
+    Events, FORGOTTEN_MAX, Held, IDS_MAX, IMPORT_UNFINISHED, Known, KnownItem, Leftover, Leftovers,
+    NamedRun, Outcome, OutputPath, Overwrite, Page, Pause, PlannedOutput, Published, PublishedFile,
     PublishedQuery, Queue, Receipt, Reply, Report, Request, RunList, SUMMARY_KEY, Scale,
     ScaleQuery, StageStatus, StaleResult, Staleness, Status, Submission, Submitted, Timing,
     TransactionResult, UNBLOCK, UnusedEdit, Version, WorkerProfile, ask, has_had_items, is_item,

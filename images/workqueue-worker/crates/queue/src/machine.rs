@@ -59,6 +59,7 @@ use crate::pipeline::{DepDigests, Kind, Pipeline, StagePosition};
 use crate::records::{INCOMPLETE, Records};
 
 pub use ask::Request;
+pub use expiry::FORGOTTEN_MAX;
 pub use items::fleet::WorkerProfile;
 pub use message::{
     Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Events,

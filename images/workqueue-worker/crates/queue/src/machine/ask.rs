@@ -88,7 +88,7 @@ requests! {
     Causes -> super::CauseList;
     /// Compares all records with each other, and returns the contradictions.
     Check -> super::Checked;
-    /// Removes items that ended more than this number of milliseconds ago.
+    /// Removes up to [`FORGOTTEN_MAX`](super::FORGOTTEN_MAX) items that ended longer ago than this.
     Forget(retention: Duration) -> Changed;
     /// Removes only those items that later calls have replaced, and that ended longer ago than this.
     ForgetReplaced(retention: Duration) -> Changed;

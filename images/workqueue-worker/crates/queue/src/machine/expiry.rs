@@ -10,46 +10,68 @@ use super::Transaction;
 use super::collecting::group::{GroupId, remove_group};
 use super::message::{Changed, Reply};
 use super::reruns::cache::ReduceCache;
+use super::reruns::expired_sources;
 use super::reruns::versions::Versions;
 use super::store::{each, key, remembered};
 use super::view::View;
 use crate::id::{ItemId, RunName};
 use crate::item::{Content, File, Group, Item, Run, State};
-use crate::pipeline::StagePosition;
-use crate::records::Records;
+use crate::pipeline::{Stage, StagePosition};
+use crate::records::{Records, key_after};
 
-/// Items of a stage and state that one request removes, so that workers need not wait for long.
-const ITEMS_REMOVED_MAX: usize = 5_000;
+/// Number of items that one request removes, so that workers need not wait for long. A request that has removed this
+/// many must be repeated.
+pub const FORGOTTEN_MAX: usize = 1_000;
 
 /// Removes items and submissions that ended longer than `retention` ago. Items that were dead-lettered stay
 /// until a user retries or cancels them.
 pub(super) fn forget_old(transaction: &mut Transaction<'_>, retention: Duration) -> Result<Reply> {
-    remembered::forget_unused(transaction.records, transaction.now)?;
     *transaction.cache = ReduceCache::default();
 
     let before = transaction.now - retention;
-    let mut changed = 0;
+    let mut removed = 0;
     for stage in transaction.layout.stages.positions() {
         for state in [State::Done, State::Cancelled] {
-            changed += forget_old_items(transaction, stage, state, before)?;
+            removed +=
+                forget_old_items(transaction, stage, state, before, FORGOTTEN_MAX - removed)?;
         }
     }
-    if changed > 0 {
+    if removed > 0 {
         transaction.summary.note_expiry(before);
     }
-    forget_old_submissions(transaction, before)?;
-    forget_orphaned_groups(transaction)?;
-    forget_rerun_records(transaction, before)?;
+
+    // These steps read all records of their kinds, so only the last request takes them.
+    if removed < FORGOTTEN_MAX {
+        remembered::forget_unused(transaction.records, transaction.now)?;
+        forget_old_submissions(transaction, before)?;
+        forget_orphaned_groups(transaction)?;
+        forget_rerun_records(transaction, before)?;
+    }
     Ok(Reply::Changed(Changed {
-        changed,
+        changed: removed as u64,
         next: None,
     }))
 }
 
-/// Removes the records of publications and versions from before this time that no remaining item can depend on.
+/// Removes the records of publications and versions from before this time that no remaining item or submission can
+/// depend on.
 fn forget_rerun_records(transaction: &mut Transaction<'_>, before: WallMs) -> Result<()> {
-    let view = transaction.view();
     let mut unused_before = before;
+    let mut latest_runs = BTreeSet::new();
+    each(transaction.records, key::RUN, |key, value| {
+        let run: Run = serde_json::from_slice(value)?;
+        // An old submission can get new items, such as its `reduce`, which must yield to all later publications.
+        if run.overtaken || !is_idle_since(&run, before) {
+            unused_before = unused_before.min(run.created_at);
+        }
+        if !run.overtaken {
+            latest_runs.insert(key::run_name(key));
+        }
+        Ok(())
+    })?;
+    expired_sources::keep_only(transaction.records, &latest_runs)?;
+
+    let view = transaction.view();
     for stage in view.layout.pipeline.positions() {
         for state in State::ALL.into_iter().filter(|it| *it != State::Cancelled) {
             let [from, to] = key::all_items_in_state(view.layout.number(stage), state);
@@ -74,26 +96,68 @@ fn forget_rerun_records(transaction: &mut Transaction<'_>, before: WallMs) -> Re
     })
 }
 
-/// Removes items of a stage that have been in a final state since this time. Returns their number.
+/// Removes up to `count_max` items of a stage that have been in a final state since this time. Returns their number.
 fn forget_old_items(
     transaction: &mut Transaction<'_>,
     stage: StagePosition,
     state: State,
     before: WallMs,
-) -> Result<u64> {
-    let [from, _] = key::items_in_state(transaction.layout.number(stage), state, "");
+    count_max: usize,
+) -> Result<usize> {
+    let [mut from, _] = key::items_in_state(transaction.layout.number(stage), state, "");
     let to = [from.as_slice(), &before.ticks().to_be_bytes()].concat();
     let mut removed = 0;
-    for (_, id) in transaction.records.scan(&from, &to, ITEMS_REMOVED_MAX)? {
-        let item = transaction.view().indexed_item(&id)?;
-        let mut joins = GroupId::fed_by(transaction.layout, stage, &item);
-        joins.retain(|join| join.scope == item.id.as_str());
-        if forget_groups(transaction.records, &joins)? {
-            transaction.forget(stage, &item)?;
-            removed += 1;
+    // An item stays while its `join` waits, so any number of items may precede the next removable one.
+    while removed < count_max {
+        let entries = transaction.records.scan(&from, &to, count_max - removed)?;
+        let Some((last, _)) = entries.last() else {
+            break;
+        };
+        from = key_after(last);
+        for (_, id) in entries {
+            let item = transaction.view().indexed_item(&id)?;
+            let mut joins = GroupId::fed_by(transaction.layout, stage, &item);
+            joins.retain(|join| join.scope == item.id.as_str());
+            if forget_groups(transaction.records, &joins)? {
+                remember_source(transaction, &item, before)?;
+                transaction.forget(stage, &item)?;
+                removed += 1;
+            }
         }
     }
     Ok(removed)
+}
+
+/// Records the source of an expiring input for the submissions that outlive it.
+fn remember_source(transaction: &mut Transaction<'_>, item: &Item, before: WallMs) -> Result<()> {
+    let has_reduce = transaction
+        .layout
+        .pipeline
+        .stages
+        .iter()
+        .any(Stage::collects_runs);
+    let is_input = item.id == item.root && !item.is_of_reduce();
+    let Some(origin) = item.origin.as_ref().filter(|_| has_reduce && is_input) else {
+        return Ok(());
+    };
+    for name in item.runs() {
+        if transaction
+            .run(name)?
+            .is_some_and(|run| !run.overtaken && !has_expired(run, before))
+        {
+            expired_sources::add(transaction.records, &origin.source, name)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether all items of a submission have ended before this time.
+fn is_idle_since(run: &Run, time: WallMs) -> bool {
+    run.left + run.dead == 0 && run.changed_at < time
+}
+
+fn has_expired(run: &Run, before: WallMs) -> bool {
+    !run.open && is_idle_since(run, before)
 }
 
 fn forget_old_submissions(transaction: &mut Transaction<'_>, before: WallMs) -> Result<()> {
@@ -102,7 +166,7 @@ fn forget_old_submissions(transaction: &mut Transaction<'_>, before: WallMs) -> 
     let mut old = Vec::new();
     each(transaction.records, key::RUN, |key, value| {
         let run: Run = serde_json::from_slice(value)?;
-        if !run.open && run.left + run.dead == 0 && run.changed_at < before {
+        if has_expired(&run, before) {
             old.push(key.to_vec());
         }
         Ok(())

@@ -13,12 +13,15 @@
 //! - Before an item restarts, all that was made from its results is withdrawn ([`withdraw`]). Published files stay
 //!   on the disk, and [`obsolete`] lists those that the rerun has not written again.
 //! - A `reduce` cannot fire while a request is replaying its inputs ([`replay`]).
+//! - A later call overtakes each submission that has one of its inputs, even if that item has expired
+//!   ([`expired_sources`]).
 //! - Losing the [`cache`] costs time, but changes no result.
 
 mod adoption;
 pub(super) mod cache;
 pub(super) mod call;
 mod current;
+pub(super) mod expired_sources;
 pub(super) mod inheritance;
 pub(super) mod known;
 pub(super) mod obsolete;

@@ -2,6 +2,7 @@ mod byte_order;
 mod chaos;
 mod deps;
 mod edits;
+mod expiry;
 mod order;
 mod random_edits;
 mod rare_edits;

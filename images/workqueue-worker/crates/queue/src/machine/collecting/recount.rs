@@ -117,12 +117,13 @@ fn recount_groups(transaction: &mut Transaction<'_>, kept: &BTreeSet<StagePositi
         let scope = key::scope_of_group(&key);
         if !group.fired
             && group.pending == 0
-            && tally.pending > 0
+            && (tally.pending > 0 || tally.dead > group.dead)
             && let Some(run) = transaction.run(&scope.as_str().into())?
         {
             // A new `reduce` would lack the results of the items that are done already.
-            run.superseded |= run.done > 0;
-            run.reduce_cancelled |= is_reduce && run.done > 0;
+            let lacks_results = tally.pending > 0 && run.done > 0;
+            run.superseded |= lacks_results;
+            run.reduce_cancelled |= is_reduce && lacks_results;
             // The submission may also lack inputs that were known then, so its result must not replace a later one.
             run.overtaken = true;
         }

@@ -44,7 +44,9 @@ impl Transaction<'_> {
             return self.finish(stage, item, State::Cancelled);
         }
 
+        let now = self.now;
         self.change_runs(&item, |run| {
+            run.changed_at = now;
             run.dead = run.dead.saturating_sub(1);
             run.cancelled += 1;
         })?;

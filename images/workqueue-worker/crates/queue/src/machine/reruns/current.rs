@@ -11,6 +11,7 @@ use timestamps::WallMs;
 use super::adoption::{adopt_family, remove_family};
 use super::cache::brief_results_of_run;
 use super::call::Call;
+use super::expired_sources;
 use super::inheritance::Inheritance;
 use super::requeue::{make_again, try_again, why_not_renewable};
 use super::versions::Versions;
@@ -164,13 +165,21 @@ impl Call {
     }
 }
 
-/// Marks the submission that has the previous item from the source of `item`.
+/// Marks the submissions that have an earlier item from the source of `item`.
 fn overtake_source(transaction: &mut Transaction<'_>, source: &str, item: &Item) -> Result<()> {
     let stages = &transaction.layout.pipeline.stages;
-    if !stages.iter().any(Stage::collects_runs) || !stages.iter().any(Stage::replaces) {
+    if !stages.iter().any(Stage::collects_runs) {
         return Ok(());
     }
-    if let Some(id) = Versions::new(transaction.records).take_source(source, &item.id)?
+    for name in expired_sources::runs_of(transaction.records, source)? {
+        if name != item.run
+            && let Some(run) = transaction.run(&name)?
+        {
+            run.overtaken = true;
+        }
+    }
+    if stages.iter().any(Stage::replaces)
+        && let Some(id) = Versions::new(transaction.records).take_source(source, &item.id)?
         && let Some(previous) = transaction.view().family(&id)?.pop()
         && previous.run != item.run
     {

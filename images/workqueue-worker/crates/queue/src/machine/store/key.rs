@@ -147,6 +147,14 @@ pub(crate) fn source(source: &str) -> Vec<u8> {
     text(SLOT, &format!("\0{source}"))
 }
 
+/// Kind of the records of [`expired_source`].
+pub(crate) const EXPIRED_SOURCE: u8 = b'e';
+
+/// The submissions that have outlived their items from a file, object or table.
+pub(crate) fn expired_source(source: &str) -> Vec<u8> {
+    text(EXPIRED_SOURCE, source)
+}
+
 /// Kind of the records of [`event`].
 pub(crate) const EVENT: u8 = b'n';
 

@@ -7,6 +7,7 @@ use testing::rng::{Rng, seeds};
 use super::edits::step;
 use super::script::{Player, filter_out, pipeline_action, toggle_deps};
 use super::*;
+use crate::records::LAST_KEY;
 
 const NAMES: [&str; 6] = ["p", "q", "r", "s", "t", "u"];
 const INPUTS: [&str; 4] = ["a,b", "a,b", "a,b,c", "b"];
@@ -171,18 +172,78 @@ fn check(seed: u64, extra_edit: ExtraEdit) {
     }
 }
 
-fn check_seeds(extra_edit: ExtraEdit) {
-    let fails = |seed: &u64| std::panic::catch_unwind(|| check(*seed, extra_edit)).is_err();
-    let failed_seeds: Vec<u64> = seeds(20).filter(fails).collect();
+/// Plays a year of calls that all have the input `a`. Time jumps beyond the retention, and garbage is collected,
+/// between any two steps. Failures of old calls are cancelled or retried long after later calls have published.
+fn check_year(seed: u64) {
+    const COLLECT: &str = "expire 86400000";
+
+    eprintln!("TEST_SEED={seed}");
+    let mut rng = Rng::new(seed);
+    let mut player = Player::start("pipeline p; q needs=p; r needs=q reduce=wait");
+    let end = player.project.bench.now + Duration::from_hours(365 * 24);
+    while player.project.bench.now < end {
+        let mut stages = player.stages.clone();
+        if rng.one_in(3) {
+            edit(&mut stages, &mut rng);
+        }
+        let inputs = format!("a,b{},c{}", rng.below(4), rng.below(1_000));
+        if player.run_from_scratch(&stages, &inputs).is_none() {
+            continue;
+        }
+        player.play(&pipeline_action(&stages));
+
+        let submit = format!("submit {inputs}");
+        let fail = format!("work 999 failing {}", rng.pick(&player.stages).name);
+        let actions = if rng.one_in(3) {
+            vec![submit.as_str(), &fail]
+        } else {
+            let release = *rng.pick(&["cancel-old", "requeue-old", "sleep 1"]);
+            vec![
+                &submit, "work 2", "finish", "compare", release, "work 1", "work", "compare",
+            ]
+        };
+        for action in actions {
+            player.play(action);
+            if rng.one_in(3) {
+                player.play(&format!("sleep {}", 2 + rng.below(14)));
+            }
+            if rng.one_in(2) {
+                player.play(COLLECT);
+            }
+        }
+    }
+
+    // A `reduce` that fails for its dead-lettered parts is dead-lettered itself.
+    player.play(&"finish\ncancel-old\nwork\n".repeat(NAMES.len()));
+    player.play(&format!("sleep 2\n{COLLECT}"));
+    let records = player
+        .project
+        .bench
+        .records
+        .scan(&[], LAST_KEY, usize::MAX)
+        .unwrap();
+    let mut keys = Vec::from_iter(records.iter().map(|(key, _)| String::from_utf8_lossy(key)));
+    keys.retain(|it| ![SUMMARY_KEY, key::SHAPES, key::HISTORY].contains(&it.as_bytes()));
+    assert_eq!(keys, [""; 0]);
+}
+
+fn check_seeds(count: u64, check: fn(u64)) {
+    let fails = |seed: &u64| std::panic::catch_unwind(|| check(*seed)).is_err();
+    let failed_seeds: Vec<u64> = seeds(count).filter(fails).collect();
     assert_eq!(failed_seeds, [0; 0]);
 }
 
 #[test]
 fn a_rerun_equals_a_run_from_scratch() {
-    check_seeds(|_, _| Vec::new());
+    check_seeds(20, |seed| check(seed, |_, _| Vec::new()));
 }
 
 #[test]
 fn a_rerun_after_edits_of_deps_equals_a_run_from_scratch() {
-    check_seeds(edit_deps);
+    check_seeds(20, |seed| check(seed, edit_deps));
+}
+
+#[test]
+fn a_year_with_expiry_publishes_the_results_of_fresh_runs_and_leaves_no_record() {
+    check_seeds(8, check_year);
 }

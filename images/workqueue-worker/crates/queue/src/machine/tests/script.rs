@@ -12,6 +12,10 @@
 //! | `claim`, `report` | Starts one command, and ends it |
 //! | `forget-replaced` | Removes replaced results, after which the last call must still have nothing to do |
 //! | `expire MILLISECONDS` | Removes the results that are older |
+//! | `sleep DAYS` | Lets time pass |
+//! | `cancel-old`, `requeue-old` | Cancels or retries the dead-lettered items that the last call does not have |
+//! | `finish` | Finishes the last call and retries its failures, but leaves other items dead-lettered |
+//! | `compare` | Compares the files with a run of the last call from scratch |
 //! | `check` | Finishes the last call, and compares its files with a run from scratch |
 
 use std::collections::BTreeMap;
@@ -30,6 +34,13 @@ pub(super) struct Player {
     /// The inputs of the last call, separated by commas.
     inputs: String,
     running: Option<(Item, Stage)>,
+}
+
+/// Whether an item belongs to the last call.
+#[derive(Clone, Copy, PartialEq)]
+enum Age {
+    Current,
+    Old,
 }
 
 impl Player {
@@ -86,6 +97,17 @@ impl Player {
                 let age = Duration::from_millis(age_ms.parse().unwrap());
                 project.bench.ask(Request::Forget(age));
             }
+            ["sleep", days] => {
+                project.bench.now += Duration::from_hours(24 * days.parse::<u64>().unwrap())
+            }
+            ["cancel-old"] => self.change_dead(Age::Old, Request::Cancel),
+            ["requeue-old"] => self.change_dead(Age::Old, Request::Requeue),
+            ["finish"] => {
+                project.work(usize::MAX);
+                self.change_dead(Age::Current, Request::Requeue);
+                self.project.work(usize::MAX);
+            }
+            ["compare"] => drop(self.compare()),
             ["check"] => self.check(),
             _ => panic!("unknown action: {action}"),
         }
@@ -137,10 +159,39 @@ impl Player {
         (!has_conflict).then_some(project.disk)
     }
 
-    fn check(&mut self) {
+    fn change_dead(&mut self, age: Age, request: fn(Choice) -> Request) {
+        let inputs = list(&self.inputs);
+        let known = self.project.known(&inputs);
+        let is_current = |item: &Item| {
+            known
+                .iter()
+                .any(|it| it.run == item.run && item.is_of_reduce())
+                || inputs.contains(&item.root.as_str())
+        };
+        let bench = &mut self.project.bench;
+        for id in bench.states().into_keys() {
+            let item = bench.item(&id).filter(|it| it.state == State::Dead);
+            if item.is_some_and(|it| is_current(&it) == (age == Age::Current)) {
+                bench.ask(request(Choice {
+                    ids: vec![id.into()],
+                    ..Choice::default()
+                }));
+            }
+        }
+    }
+
+    /// Returns the files of the last call, after checking that they equal those of a run from scratch.
+    fn compare(&self) -> BTreeMap<String, String> {
         let expected = self
             .run_from_scratch(&self.stages, &self.inputs)
             .expect("two items have the same output");
+        let mut outputs = self.project.disk.clone();
+        outputs.retain(|name, _| expected.contains_key(name));
+        assert_eq!(outputs, expected);
+        expected
+    }
+
+    fn check(&mut self) {
         let inputs = list(&self.inputs);
         let project = &mut self.project;
 
@@ -151,9 +202,8 @@ impl Player {
         let stale: Vec<_> = known.into_iter().flat_map(|it| it.stale).collect();
         assert_eq!(stale, []);
 
-        let mut outputs = project.disk.clone();
-        outputs.retain(|name, _| expected.contains_key(name));
-        assert_eq!(outputs, expected);
+        let expected = self.compare();
+        let project = &mut self.project;
         assert_eq!(project.call(&inputs, None), [""; 0]);
         for name in project.left_over(&inputs) {
             assert!(!expected.contains_key(&name), "{name} is needed");
