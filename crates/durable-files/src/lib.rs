@@ -21,6 +21,14 @@ pub fn replace(file: File, temporary: &Path, path: &Path) -> io::Result<()> {
     drop(file);
 
     fs::rename(temporary, path)?;
+    sync_name(path)
+}
+
+/// Waits until the name of a new file or directory is on the disk, unless its directory cannot be synced or read.
+///
+/// # Errors
+/// The disk reports an error.
+pub fn sync_name(path: &Path) -> io::Result<()> {
     sync_dir_if_possible(directory_of(path))
 }
 

@@ -84,6 +84,7 @@ impl OwnEdits {
         file.and_then(|mut file| {
             file.write_all(line.as_bytes())
                 .and_then(|()| file.sync_data())
+                .and_then(|()| durable_files::sync_name(&self.path))
         })
         .with_context(|| format!("writing {} failed", self.path.display()))
     }

@@ -180,8 +180,11 @@ impl StageDeps {
         else {
             return Ok(None);
         };
-        fs::create_dir_all(self.marker.with_file_name(""))
+        let dir = self.marker.with_file_name("");
+        fs::create_dir_all(&dir)
+            .and_then(|()| durable_files::sync_name(&dir))
             .and_then(|()| fs::File::create(&self.marker)?.sync_all())
+            .and_then(|()| durable_files::sync_name(&self.marker))
             .with_context(|| format!("writing {} failed", self.marker.display()))?;
         Ok(Some(added))
     }

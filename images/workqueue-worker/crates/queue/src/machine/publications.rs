@@ -11,7 +11,7 @@
 //!   means submitted later, not finished later, and submitting a known version again makes it the latest. [`Rank`] has
 //!   the rule, also for a `reduce`.
 //! - Results from different sources, or without a `version`, have no order: the last one to publish wins.
-//! - The content of a path does not change while another item that has announced it last still has that lease.
+//! - The content of a path does not change while another item that has announced it still has that lease.
 //! - An output with the recorded digest changes nothing. Such an output is always allowed, and makes no result stale.
 //! - An announcement is recorded for all its files or for none, before any is written. So [`overwrites`] finds a lost
 //!   result even if the worker crashes before its report.
@@ -71,6 +71,9 @@ struct Publication {
     changed: u64,
     /// The item that has published last.
     item: ItemId,
+    /// Other items that were still writing the same content when `item` announced it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    other_writers: Vec<ItemId>,
     /// The latest version that needs this content.
     origin: Option<Origin>,
     #[serde(rename = "at_ms")]
@@ -134,7 +137,10 @@ impl<'a> Publications<'a> {
             if changes && is_older {
                 return Ok(Decision::Superseded);
             }
-            if changes && previous.item != item.id && is_publishing(&previous.item) {
+            let mut other_writers = previous.other_writers;
+            other_writers.push(previous.item);
+            other_writers.retain(|other| *other != item.id && is_publishing(other));
+            if changes && !other_writers.is_empty() {
                 return Ok(Decision::Wait);
             }
 
@@ -142,6 +148,7 @@ impl<'a> Publications<'a> {
                 digest: output.digest.clone(),
                 changed: if changes { sequence } else { previous.changed },
                 item: item.id.clone(),
+                other_writers,
                 origin: if is_older {
                     previous.origin
                 } else {

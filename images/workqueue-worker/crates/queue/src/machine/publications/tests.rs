@@ -282,3 +282,19 @@ fn only_a_file_of_the_same_input_and_variant_is_obsolete() {
         ["thumbnail"]
     );
 }
+
+#[test]
+fn new_content_waits_for_a_writer_that_has_not_announced_last() {
+    let mut fixture = Fixture::new();
+    let slow = version("a", 1);
+    assert_ne!(fixture.announce(&slow, &[("x", "old")]), Decision::Wait);
+    fixture.writer = Some(slow.id);
+    fixture.publish(version("a", 2), "x", "old");
+    assert_eq!(
+        fixture.announce(&version("a", 3), &[("x", "new")]),
+        Decision::Wait
+    );
+
+    fixture.writer = None;
+    fixture.publish(version("a", 3), "x", "new");
+}
