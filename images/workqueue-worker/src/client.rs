@@ -3,21 +3,20 @@
 mod failover;
 mod limits;
 mod routes;
+mod transfers;
 
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use http_client::Error;
 use parking_lot::Mutex;
 use queue::ask::Ask;
 use queue::{Reply, Request};
-use reqwest::header::CONTENT_LENGTH;
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -33,9 +32,7 @@ use crate::protocol::reply::{ReplyReceiver, ReplyTo, UNAVAILABLE, Unavailable, t
 use crate::protocol::source::Source;
 use crate::protocol::tokens::Tokens;
 use crate::protocol::traffic::QueueTraffic;
-use crate::storage::blobs::{chunks, with_retries};
-
-const CHUNK_BYTES: usize = 64 * 1024;
+use crate::storage::blobs::with_retries;
 
 /// Sends requests to the queue at one or more URLs.
 #[derive(Clone)]
@@ -252,86 +249,6 @@ impl Client {
             )),
         }
     }
-
-    /// Stores a file as a blob.
-    pub(crate) async fn upload(&self, from: &Path, key: &str) -> Result<()> {
-        let open = async || {
-            let file = tokio::fs::File::open(from).await?;
-            let length = file.metadata().await?.len();
-            let body = reqwest::Body::wrap_stream(chunks(file.take(length)));
-            Ok((length, body))
-        };
-        self.upload_from(open, key).await
-    }
-
-    /// Stores a blob. `open` returns its length and its content, for each try.
-    pub(crate) async fn upload_from(
-        &self,
-        open: impl AsyncFn() -> Result<(u64, reqwest::Body)>,
-        key: &str,
-    ) -> Result<()> {
-        with_retries(async || {
-            let (length, body) = open().await?;
-            let route = self.routes.current();
-            // From the length, the queue chooses the size of parts for the object store.
-            let request = self.blob(&route, Method::PUT, key);
-            let request = request.header(CONTENT_LENGTH, length).body(body);
-            self.transfer(&route, self.put(request, length)).await
-        })
-        .await
-    }
-
-    async fn put(&self, request: RequestBuilder, length: u64) -> Result<()> {
-        let response = self.execute(request).await;
-        if response.is_ok() {
-            self.traffic.bytes.add_sent(usize::try_from(length)?);
-        }
-        match response {
-            // No other client uses this key, so an earlier try has succeeded and its response was lost.
-            Ok(response) if response.status() == StatusCode::CONFLICT => Ok(()),
-            response => ensure_success(response).await.map(drop),
-        }
-    }
-
-    fn blob(&self, route: &Route, method: Method, key: &str) -> RequestBuilder {
-        let path: Vec<&str> = ["v1", "blobs"].into_iter().chain(key.split('/')).collect();
-        self.request(route, method, &path, &[])
-    }
-
-    /// Writes the content of a blob to `to`.
-    pub(crate) async fn download(
-        &self,
-        key: &str,
-        to: &mut (impl AsyncWrite + Unpin),
-    ) -> Result<()> {
-        let route = self.routes.current();
-        let download = async {
-            let response = self.execute(self.blob(&route, Method::GET, key)).await;
-            let mut response = ensure_success(response).await?;
-            while let Some(chunk) = response.chunk().await.map_err(connection_error)? {
-                self.traffic.bytes.add_received(chunk.len());
-                to.write_all(&chunk).await?;
-            }
-            Ok(to.flush().await?)
-        };
-        self.transfer(&route, download).await
-    }
-
-    /// Uploads or downloads a blob. If the address fails, the next try uses another one.
-    async fn transfer(
-        &self,
-        route: &Arc<Route>,
-        transfer: impl Future<Output = Result<()>>,
-    ) -> Result<()> {
-        let result = match self.unless_hanging(route, transfer).await {
-            Ok(result) => result,
-            Err(error) => Err(Unavailable(failover::describe(route, &error)).into()),
-        };
-        if result.as_ref().is_err_and(anyhow::Error::is::<Unavailable>) {
-            self.leave(route);
-        }
-        result
-    }
 }
 
 fn refuses_token(status: StatusCode) -> bool {
@@ -343,30 +260,6 @@ fn problem_detail(status: StatusCode, body: &[u8]) -> String {
     let problem: Value = serde_json::from_slice(body).unwrap_or_default();
     let detail = problem["detail"].as_str().unwrap_or(status.as_str());
     detail.to_owned()
-}
-
-async fn ensure_success(response: reqwest::Result<Response>) -> Result<Response> {
-    let response = response.map_err(connection_error)?;
-    let status = response.status();
-    if status.is_success() {
-        return Ok(response);
-    }
-    let body = http_client::body(response, CHUNK_BYTES)
-        .await
-        .unwrap_or_default();
-    let reason = format!(
-        "it responded with status {status}: {}",
-        String::from_utf8_lossy(&body)
-    );
-    // The token was accepted for the request that has led here, so it is being replaced.
-    match status.is_server_error() || status == StatusCode::UNAUTHORIZED {
-        true => Err(Unavailable(reason).into()),
-        false => bail!("the queue refused to store or return a file: {reason}"),
-    }
-}
-
-fn connection_error(error: reqwest::Error) -> Unavailable {
-    Unavailable(Error::from(error).to_string())
 }
 
 impl Source for Client {

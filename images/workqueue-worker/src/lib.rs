@@ -26,6 +26,7 @@ mod exec;
 mod failure;
 mod frozen;
 mod inputs;
+mod memory_pool;
 mod print;
 mod protocol;
 mod rerun;

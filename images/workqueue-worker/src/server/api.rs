@@ -22,7 +22,7 @@ use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, on, put};
 use axum::{Json, Router};
-use futures_util::{TryStreamExt, stream};
+use futures_util::stream;
 use management::secret::redact_text;
 use management::{Problem, Slot, refuse_browsers};
 use queue::{
@@ -595,7 +595,7 @@ async fn store(
     };
     if stored.is_err() {
         // Clients read the response only after they have sent the whole body.
-        while content.try_next().await.is_ok_and(|chunk| chunk.is_some()) {}
+        bodies::drain(content).await;
     }
     stored.map(|()| StatusCode::CREATED)
 }

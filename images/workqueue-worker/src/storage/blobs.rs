@@ -32,7 +32,7 @@ use tokio_util::io::ReaderStream;
 use self::failure::{explained, was_silent};
 pub(crate) use self::location::location;
 use self::namespace::{Namespace, is_named_by_queue};
-pub(crate) use self::upload::upload;
+pub(crate) use self::upload::{StoreKind, upload};
 use super::unless_missing;
 use crate::protocol::reply::Unavailable;
 use queue_store::QueueStore;
@@ -57,6 +57,7 @@ const LISTED_MAX: usize = 10_000;
 #[derive(Clone)]
 pub(crate) struct Blobs {
     store: Arc<dyn ObjectStore>,
+    kind: StoreKind,
     /// The directory of the configured URL. Other programs may have objects there as well.
     shared: Key,
     /// Changes if the whole queue on Redis is replaced by another one.
@@ -123,6 +124,10 @@ impl Blobs {
 
         Ok(Self {
             store,
+            kind: match config.scheme.as_str() {
+                "file" => StoreKind::Directory,
+                _ => StoreKind::Bucket,
+            },
             shared,
             queue_dir,
             differences: records.differences(),
@@ -220,7 +225,15 @@ impl Blobs {
     ) -> Result<()> {
         self.ensure_same_store()?;
         let object = object_below(&self.own(), key);
-        let uploaded = upload(&self.store, &object, PutOptions::default(), length, content).await;
+        let uploaded = upload(
+            &self.store,
+            self.kind,
+            &object,
+            PutOptions::default(),
+            length,
+            content,
+        )
+        .await;
         match &uploaded {
             Ok(()) => self.outcomes.succeed(),
             Err(error) => failure::count(&self.outcomes, error),

@@ -68,8 +68,14 @@ impl Store {
 
     /// Starts a queue whose command writes so many bytes.
     fn serve(&self, size: usize) -> (Served, Child) {
+        let served = self.configure(size);
+        let queue = served.start("run", "state", &[]);
+        (served, queue)
+    }
+
+    fn configure(&self, size: usize) -> Served {
         let endpoint = format!("http://{}", self.way.address);
-        serve(
+        configure(
             &format!("s3://{}/shared", seaweed::own_bucket()),
             &endpoint,
             size,
@@ -84,13 +90,12 @@ impl Store {
     }
 }
 
-fn serve(url: &str, endpoint: &str, size: usize) -> (Served, Child) {
+fn configure(url: &str, endpoint: &str, size: usize) -> Served {
     let pipeline = PIPELINE.replace("URL", url).replace("ENDPOINT", endpoint);
     let pipeline = pipeline.replace("SIZE", &size.to_string());
     let mut served = Served::new(&pipeline);
     served.env = CREDENTIALS.to_vec();
-    let queue = served.start("run", "state", &[]);
-    (served, queue)
+    served
 }
 
 /// Submits a file with a line, and returns its item when the command has ended.
@@ -146,7 +151,8 @@ fn names_of_any_kind_are_stored(served: &Served) {
 fn a_directory_stores_files_of_any_name() {
     let dir = tempfile::tempdir().unwrap();
     let url = format!("file://{}", dir.path().display());
-    let (served, _queue) = serve(&url, "http://127.0.0.1:1", SMALL_BLOB);
+    let served = configure(&url, "http://127.0.0.1:1", SMALL_BLOB);
+    let _queue = served.start("run", "state", &[]);
     names_of_any_kind_are_stored(&served);
 }
 
@@ -226,4 +232,40 @@ fn an_upload_that_is_refused_halfway_is_removed() {
     let item = process(&served, "large".as_ref(), "a line");
     assert_eq!(item["state"], "dead", "{item}");
     assert_eq!(store.count("DELETE", "uploadId"), 1);
+}
+
+#[test]
+fn uploads_wait_for_memory_until_stalled_ones_lose_their_share() {
+    testing::needs::debug_build();
+    let Some(store) = Store::start(|_, _| None) else {
+        return;
+    };
+    let mut served = store.configure(LARGE_BLOB);
+    served.env.push(("TEST_ONE_UPLOAD_AT_A_TIME", "1"));
+    served.env.push(("TEST_UPLOAD_SILENCE_MAX", "3s"));
+    let _queue = served.start("run", "state", &[]);
+
+    let mut stalled = TcpStream::connect(served.at).unwrap();
+    let head =
+        "PUT /v1/blobs/9.9/stalled HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 99000000\r\n\r\n";
+    stalled.write_all(head.as_bytes()).unwrap();
+    stalled.write_all(&vec![b'x'; 17 << 20]).unwrap();
+    wait::until("the upload has begun", || {
+        store.count("PUT", "partNumber=1") > 0
+    });
+
+    let item = process(&served, "large".as_ref(), "a line");
+    assert!(
+        is_complete(served.at, &item, "a line", LARGE_BLOB),
+        "{item}"
+    );
+    let requests = store.requests.lock();
+    let abort = requests
+        .iter()
+        .position(|it| it.starts_with("DELETE"))
+        .unwrap();
+    assert!(
+        !requests[..abort].iter().any(|it| it.contains("/large")),
+        "{requests:?}"
+    );
 }

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, HttpBody};
+use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
 use axum::http::StatusCode;
 use futures_util::TryStreamExt;
 use management::Problem;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
+
+use crate::memory_pool::{Pool, Reservation};
 
 const MIB: u64 = 1024 * 1024;
 /// Longest body of a request, except for blobs.
@@ -22,17 +23,6 @@ pub(super) struct Budget {
     parsed: Pool,
     memory_bytes: u64,
 }
-
-/// Memory that requests take in the order of their arrival. A permit is one KiB.
-struct Pool {
-    permits: Semaphore,
-    size_kib: u32,
-}
-
-/// The memory of one request, until this is dropped.
-pub(super) type Reservation<'a> = Option<SemaphorePermit<'a>>;
-
-// === impl Budget ===
 
 impl Budget {
     pub(super) fn new(memory_bytes: u64) -> Self {
@@ -66,25 +56,6 @@ impl Budget {
     }
 }
 
-// === impl Pool ===
-
-impl Pool {
-    fn new(bytes: u64) -> Self {
-        let size_kib = u32::try_from(bytes / 1024).unwrap_or(u32::MAX);
-        Self {
-            permits: Semaphore::new(size_kib as usize),
-            size_kib,
-        }
-    }
-
-    /// A request that is larger than the pool runs alone.
-    async fn take(&self, bytes: u64) -> Reservation<'_> {
-        let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX);
-        // The semaphore is never closed.
-        self.permits.acquire_many(kib.min(self.size_kib)).await.ok()
-    }
-}
-
 /// Reads a body without waiting for other requests.
 pub(super) async fn read(body: Body) -> Result<Bytes, Problem> {
     let mut bytes = Vec::with_capacity(body.size_hint().lower().min(BODY_BYTES_MAX) as usize);
@@ -112,6 +83,11 @@ pub(super) async fn read(body: Body) -> Result<Bytes, Problem> {
         }
         bytes.extend_from_slice(&chunk);
     }
+}
+
+/// Reads the rest of a body, unless its client falls silent.
+pub(super) async fn drain(mut chunks: BodyDataStream) {
+    while let Ok(Ok(Some(_))) = timeout(SILENCE_MAX, chunks.try_next()).await {}
 }
 
 /// Drops the body of a refused request as it arrives. Many clients read the response only after they have sent

@@ -1,6 +1,7 @@
-//! Uploads a blob: in one request, or in parts if it is large.
+//! Uploads a blob: in one request, or in parts if it is large. All uploads of a process share one memory limit.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use anyhow::Result;
 use axum::body::Bytes;
@@ -12,14 +13,41 @@ use object_store::{
 };
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::memory_pool::Pool;
+use crate::protocol::reply::Unavailable;
 
 const LOG_TARGET: &str = "workqueue_worker::blobs::upload";
 /// Larger blobs are sent in parts of this size, or of more if there would be too many parts.
 const PART_BYTES: u64 = 8 << 20;
+/// A directory takes parts of any size. Small ones let more clients upload at the same time.
+const DIR_PART_BYTES: u64 = 512 << 10;
 /// S3 takes no more parts for one object.
 const PARTS_MAX: u64 = 10_000;
-/// How many parts are sent at a time. Each of them is in memory.
+/// How many parts of an upload are in memory, to be read or sent.
 const PARTS_AT_A_TIME: usize = 2;
+/// The memory limit that is assumed if the container has none.
+const DEFAULT_MEMORY_BYTES: u64 = 128 << 20;
+/// An upload whose sender is silent for this long loses its share of the memory.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// The memory for the parts of all uploads.
+static BUFFERS: LazyLock<Pool> = LazyLock::new(|| {
+    if management::for_tests::is_set("ONE_UPLOAD_AT_A_TIME") {
+        return Pool::new(1024);
+    }
+    let limit =
+        Some(management::memory_bytes()).filter(|it| *it < management::machine_memory_bytes());
+    Pool::new(limit.unwrap_or(DEFAULT_MEMORY_BYTES) / 8 * 3)
+});
+
+/// The kind of a store, which decides the size of parts.
+#[derive(Clone, Copy)]
+pub(crate) enum StoreKind {
+    Bucket,
+    Directory,
+}
 
 /// Cuts a stream into parts of the same size, which some stores require.
 struct Parts<S> {
@@ -41,14 +69,25 @@ struct Upload {
 /// in parts, only S3 obeys the mode [`PutMode::Create`].
 pub(crate) async fn upload(
     store: &Arc<dyn ObjectStore>,
+    kind: StoreKind,
     object: &Key,
     options: PutOptions,
     length: Option<u64>,
     content: impl Stream<Item = Result<Bytes, impl Into<anyhow::Error>>> + Unpin,
 ) -> Result<()> {
+    let part_bytes = match kind {
+        StoreKind::Bucket => part_bytes(length),
+        StoreKind::Directory => DIR_PART_BYTES,
+    };
+    // Uploads that reserved their parts one by one could all wait for each other.
+    let share_bytes = length
+        .unwrap_or(u64::MAX)
+        .min(part_bytes * PARTS_AT_A_TIME as u64);
+    let _share = BUFFERS.take(share_bytes).await;
+
     let mut parts = Parts {
         content,
-        part_bytes: part_bytes(length),
+        part_bytes,
         rest: Bytes::new(),
     };
     let first = parts.next().await?;
@@ -88,10 +127,16 @@ impl<S: Stream<Item = Result<Bytes, E>> + Unpin, E: Into<anyhow::Error>> Parts<S
     async fn next(&mut self) -> Result<PutPayload> {
         let mut chunks = Vec::new();
         let mut missing = self.part_bytes;
+        let silence_max = management::for_tests::fixed_time("UPLOAD_SILENCE_MAX", SILENCE_MAX);
         while missing > 0 {
             let mut chunk = std::mem::take(&mut self.rest);
             if chunk.is_empty() {
-                let Some(next) = self.content.next().await else {
+                let next = timeout(silence_max, self.content.next())
+                    .await
+                    .map_err(|_| {
+                        Unavailable("the file has stopped arriving; repeat the upload".to_owned())
+                    })?;
+                let Some(next) = next else {
                     break;
                 };
                 chunk = next.map_err(E::into)?;
@@ -123,12 +168,12 @@ impl Upload {
         sending.spawn(upload.put_part(first));
         let mut next = second;
         while next.content_length() > 0 {
+            sending.spawn(upload.put_part(next));
             if sending.len() == PARTS_AT_A_TIME
                 && let Some(sent) = sending.join_next().await
             {
                 sent??;
             }
-            sending.spawn(upload.put_part(next));
             next = others.next().await?;
         }
         while let Some(sent) = sending.join_next().await {

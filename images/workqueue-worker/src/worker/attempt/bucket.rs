@@ -22,7 +22,7 @@ use tokio::io::AsyncReadExt;
 
 use super::Attempt;
 use super::publish::{Conflict, submitted_name};
-use crate::storage::blobs::{chunks, upload};
+use crate::storage::blobs::{StoreKind, chunks, upload};
 use crate::storage::bucket::{Bucket, ITEM, StoreError, with_retries};
 
 /// Names of the metadata with checksums of the submission and of the name of the submitted file.
@@ -174,7 +174,15 @@ impl<'a> BucketTarget<'a> {
             attributes,
             ..PutOptions::default()
         };
-        upload(&self.bucket.store, key, options, Some(length), chunks(file)).await
+        upload(
+            &self.bucket.store,
+            StoreKind::Bucket,
+            key,
+            options,
+            Some(length),
+            chunks(file),
+        )
+        .await
     }
 
     fn explained(&self, error: Error, key: &Key) -> Error {
