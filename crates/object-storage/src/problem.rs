@@ -123,6 +123,21 @@ impl Problem {
             .is_some_and(|it| it.status == 401 || codes.contains(&it.code.as_str()))
     }
 
+    /// Whether the store does not know the key, finds the signature wrong, or rejects the token. Unlike a missing
+    /// permission, this concerns every request.
+    #[must_use]
+    pub fn is_rejected_key(error: &object_store::Error) -> bool {
+        let codes = [
+            "AuthenticationFailed",
+            "SignatureDoesNotMatch",
+            "TokenRefreshRequired",
+        ];
+        Self::is_about_credentials(error)
+            || causes(error)
+                .find_map(|cause| cause.downcast_ref::<Refusal>())
+                .is_some_and(|it| codes.contains(&it.code.as_str()))
+    }
+
     /// Whether a read has failed for the state of this one object, which is archived or has lost its encryption key.
     #[must_use]
     pub fn is_unreadable_object(error: &object_store::Error) -> bool {

@@ -39,6 +39,7 @@ use self::link::Link;
 use self::policy::Policy;
 use crate::client::Client;
 use crate::config::{Args, ClientCommand, ItemArgs, StageArgs, SubmitArgs};
+use crate::protocol::refusal::RefusalKind;
 use crate::protocol::reply::{Unavailable, unless_refused};
 use crate::worker::attempt::Finished;
 use crate::{IMAGE, print};
@@ -121,7 +122,7 @@ pub(crate) fn run(command: &ClientCommand, args: &Args) -> Result<ExitCode> {
     });
     match result {
         Ok(code) => Ok(code.into()),
-        Err(error) if error.downcast_ref::<Unavailable>().is_some() => {
+        Err(error) if is_outage(&error) => {
             management::logging::log_fatal_error(IMAGE.name, &error);
             Ok(QUEUE_UNAVAILABLE.into())
         }
@@ -414,4 +415,11 @@ impl QueueCommand {
         self.print_result(&text, &result)?;
         Ok(FINDING * u8::from(!problems.is_empty()))
     }
+}
+
+/// Whether a command has failed because the queue or its store did not respond.
+fn is_outage(error: &anyhow::Error) -> bool {
+    error
+        .downcast_ref::<Unavailable>()
+        .is_some_and(|it| RefusalKind::of(&it.0) != RefusalKind::RejectedStoreKey)
 }

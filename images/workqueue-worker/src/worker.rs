@@ -211,6 +211,7 @@ impl Worker {
             meter: Arc::default(),
             http,
             runtime: Runtime::current(),
+            is_service: !machine.is_alone,
         };
 
         let worker = Self {

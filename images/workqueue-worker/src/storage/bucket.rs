@@ -205,12 +205,18 @@ pub(crate) fn version(object: &ObjectMeta) -> String {
 
 /// Error: a request to an object store has failed.
 #[derive(Debug, thiserror::Error)]
-#[error("{}", .0.reason)]
-pub(crate) struct StoreError(Problem);
+#[error("{}", .problem.reason)]
+pub(crate) struct StoreError {
+    problem: Problem,
+    pub(crate) is_rejected_key: bool,
+}
 
 impl StoreError {
     pub(crate) fn is_transient(&self) -> bool {
-        matches!(self.0.kind, ProblemKind::Silent | ProblemKind::Unavailable)
+        matches!(
+            self.problem.kind,
+            ProblemKind::Silent | ProblemKind::Unavailable
+        )
     }
 }
 
@@ -223,15 +229,15 @@ pub(crate) async fn with_retries<T>(request: impl AsyncFn() -> Result<T>) -> Res
             Ok(value) => return Ok(value),
             Err(error) => error,
         };
-        let Some(problem) = error
-            .chain()
-            .find_map(|cause| cause.downcast_ref())
-            .map(Problem::new)
-        else {
+        let Some(cause) = error.chain().find_map(|cause| cause.downcast_ref()) else {
             return Err(error);
         };
+        let problem = Problem::new(cause);
         if problem.kind != ProblemKind::Unavailable || attempt == crate::storage::blobs::TRIES {
-            return Err(StoreError(problem).into());
+            bail!(StoreError {
+                problem,
+                is_rejected_key: Problem::is_rejected_key(cause)
+            });
         }
         tokio::time::sleep(crate::storage::blobs::RETRY * attempt).await;
     }

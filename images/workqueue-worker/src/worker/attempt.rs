@@ -95,6 +95,8 @@ pub(crate) struct Executors {
     /// Client for stages whose items are sent to a server.
     pub(crate) http: http_client::Client,
     pub(crate) runtime: tokio::runtime::Handle,
+    /// Whether the worker runs until it is stopped, and so can wait for new credentials. That of `make` cannot.
+    pub(crate) is_service: bool,
 }
 
 /// The result of an attempt, and what is known of its command.

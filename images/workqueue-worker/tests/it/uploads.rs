@@ -11,7 +11,7 @@ use serde_json::Value;
 use testing::server::{Request, Server, respond};
 use testing::{Child, http, seaweed, wait};
 
-use crate::harness::{CREDENTIALS, Served, summary};
+use crate::harness::{CREDENTIALS, Served, assert_says, program, summary};
 
 /// The command repeats the line of its input up to a size.
 const PIPELINE: &str = r#"
@@ -268,4 +268,66 @@ fn uploads_wait_for_memory_until_stalled_ones_lose_their_share() {
         !requests[..abort].iter().any(|it| it.contains("/large")),
         "{requests:?}"
     );
+}
+
+/// The stage has one attempt, so any counted failure would dead-letter its item.
+#[test]
+fn a_rejected_key_makes_a_service_wait_and_a_command_fail() {
+    let refusal = Arc::new(Mutex::new(None));
+    let current_refusal = Arc::clone(&refusal);
+    let Some(store) = Store::start(move |_, _| *current_refusal.lock()) else {
+        return;
+    };
+    let mut publishing = Served::new(&format!(
+        "stages: {{copy: {{run: [cp, '{{in}}', '{{out}}'], publish: 's3://{}/out', retry: {{max: 1}}}}}}",
+        seaweed::own_bucket()
+    ));
+    publishing.env = CREDENTIALS.to_vec();
+    publishing.env.push((
+        "AWS_ENDPOINT_URL",
+        format!("http://{}", store.way.address).leak(),
+    ));
+    let storing = store.configure(SMALL_BLOB);
+
+    *refusal.lock() = Some((403, "InvalidAccessKeyId"));
+    let _processes = [&publishing, &storing].map(|served| {
+        let queue = served.start("serve", "queue", &[]);
+        let worker = served.start("work", "worker", &[]);
+        served.dir.write("in/a", "a line");
+        served.submit("in", &[]);
+        wait::until("the worker shows the cause", || {
+            let status = http::get(worker.address("admin"), "/mgmt/v1/status").unwrap();
+            status.json()["service"]["level"] == "trouble"
+                && status.text().contains("InvalidAccessKeyId")
+        });
+        (queue, worker)
+    });
+
+    for response in [
+        (401, "Unauthorized"),
+        (400, "ExpiredToken"),
+        (400, "InvalidToken"),
+        (403, "SignatureDoesNotMatch"),
+    ] {
+        *refusal.lock() = Some(response);
+        assert_eq!(
+            http::get(storing.at, "/v1/blobs/1.1/a").unwrap().status,
+            503,
+            "{response:?}"
+        );
+    }
+
+    storing.dir.write("large", &"x".repeat(SMALL_BLOB));
+    let mut make = program(&["make", "--config", "pipeline.yaml", "in"]);
+    make.current_dir(publishing.dir.path(""))
+        .env("PATH", "/usr/bin:/bin")
+        .envs(publishing.env.clone());
+    for output in [storing.submit("large", &["--wait"]), make.output().unwrap()] {
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert_says(&output, "SignatureDoesNotMatch");
+    }
+
+    *refusal.lock() = None;
+    publishing.until_count("done", 1);
+    storing.until_count("done", 1);
 }

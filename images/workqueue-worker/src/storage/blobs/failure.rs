@@ -1,7 +1,7 @@
 //! Distinguishes a store that is temporarily unavailable from one that refuses a request.
 //!
 //! A worker waits for the first, and its item loses no attempt. The second is a failure of the item, because the
-//! same request would fail again.
+//! same request would fail again. A rejected key counts as unavailable, because no item is to blame for it.
 
 use std::io;
 
@@ -9,6 +9,7 @@ use anyhow::Error;
 use management::outcomes::{Outcomes, Setback};
 use object_storage::{Problem, ProblemKind};
 
+use crate::protocol::refusal::REJECTED_STORE_KEY;
 use crate::protocol::reply::Unavailable;
 
 /// Errors with which a directory refuses a file because of its name, its size or its permissions.
@@ -25,8 +26,11 @@ const NAME_ERRORS: [io::ErrorKind; 6] = [
 pub(super) fn count(outcomes: &Outcomes, error: &Error) {
     let Some(error) = of_store(error) else { return };
     if !is_about_name(error) || system_error(error) == Some(io::ErrorKind::PermissionDenied) {
-        let remedy =
-            "check the address, permissions and free space of the store in `blobs`, or of --state";
+        let remedy = if Problem::is_rejected_key(error) {
+            "give this process valid credentials for the store in `blobs`; items wait until then"
+        } else {
+            "check the address, permissions and free space of the store in `blobs`, or of --state"
+        };
         outcomes.record(
             Setback::Failed,
             "a request failed",
@@ -43,6 +47,9 @@ pub(super) fn explained(error: Error) -> Error {
         return error;
     };
     let Problem { kind, reason, .. } = Problem::new(of_store);
+    if Problem::is_rejected_key(of_store) {
+        return error.context(Unavailable(format!("{REJECTED_STORE_KEY}: {reason}")));
+    }
     let is_transient = matches!(kind, ProblemKind::Silent | ProblemKind::Unavailable);
     match is_transient && !is_about_name(of_store) {
         true => error.context(Unavailable(format!(
