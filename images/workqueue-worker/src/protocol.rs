@@ -1,5 +1,6 @@
 //! The requests, replies and tokens that the server, the workers and the client commands share.
 
+pub(crate) mod blobs;
 pub(crate) mod calls;
 pub(crate) mod outcome;
 pub(crate) mod refusal;

@@ -23,6 +23,7 @@ use crate::config::{Args, Config, MakeArgs};
 use crate::display::Display;
 use crate::inputs::deps::Deps;
 use crate::print::{self, explain};
+use crate::storage::blobs::Needed;
 use crate::worker::attempt::Finished;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -173,8 +174,12 @@ impl Job for MakeJob {
         let Session { broker, blobs, .. } = &self.session;
         let code = self.queued.end(self.retention).await?;
 
-        let needed = broker.ask(ask::Blobs).await?;
-        if let Err(error) = blobs.sweep(&needed, SystemTime::now()).await {
+        let needed = Needed {
+            keys: broker.ask(ask::Blobs).await?,
+            prefixes: Vec::new(),
+            since: SystemTime::now(),
+        };
+        if let Err(error) = blobs.sweep(&needed).await {
             explain(&format!(
                 "removing unused intermediate results failed: {error:#}"
             ));

@@ -1,88 +1,162 @@
-//! Brings the content of an input to the queue: small texts in the request, others as blobs.
+//! Brings the content of inputs to the queue: small texts in the request, others as blobs.
+
+use std::convert::Infallible;
 
 use anyhow::{Context, Result};
-use object_store::ObjectMeta;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use queue::Content;
 use queue::name::hash;
 use reqwest::Body;
+use tokio::time::sleep;
 
 use super::Submitter;
 use super::inputs::{Input, Origin};
+use crate::protocol::blobs::{BLOB_AGE, KEEP_MARKER, allow_existing};
 use crate::protocol::calls::SUBMITTED;
-use crate::storage::bucket::Bucket;
 use crate::worker::attempt::{INLINE_BYTES_MAX, inline};
 
+/// How many files are downloaded or uploaded at the same time.
+const TRANSFERS_MAX: usize = 4;
+/// A longer name is left out of a key. The store would shorten the key, and take the blob out of its call's directory.
+const NAME_BYTES_MAX: usize = 128;
+
+/// An input, and the key of its blob.
+pub(super) type StoredInput<'a> = (&'a Input, &'a str);
+
 impl Submitter {
-    /// The content of an input as the queue gets it. `unique_name` is a name that no other call has.
-    pub(super) async fn content(
+    /// The contents of inputs as the queue gets them. `unique_name` is a name that no other call has.
+    pub(super) async fn contents(
         &self,
-        input: &Input,
+        inputs: &[&Input],
         unique_name: &str,
-        is_known: bool,
-    ) -> Result<Content> {
+        are_known: bool,
+    ) -> Result<Vec<Content>> {
         if self.queue.policy.shares_files_with_worker() {
-            return Ok(Content::Blob(input.key_in_place()));
+            return Ok(inputs
+                .iter()
+                .map(|it| Content::Blob(it.key_in_place()))
+                .collect());
         }
-        if is_known {
-            // The queue has the content already.
-            return Ok(Content::default());
+        if are_known {
+            // The queue has the contents already.
+            return Ok(vec![Content::default(); inputs.len()]);
         }
-        // Two directories of one call may have files with the same name.
-        let key = format!(
-            "{SUBMITTED}{unique_name}/{:016x}/{}",
-            hash(&input.id),
-            input.name
-        );
-        match &input.origin {
-            Origin::File(path, _) => {
-                if let Some(text) = inline(path, input.size) {
-                    return Ok(Content::Text(text));
-                }
-                self.queue
-                    .client
-                    .remote()?
-                    .upload(path, &key)
-                    .await
-                    .with_context(|| format!("uploading {} to the queue failed", path.display()))?;
-                Ok(Content::Blob(key))
-            }
-            Origin::Object(bucket, object) => {
-                let content = self.copy_object(bucket, object, key).await;
-                let url = bucket.url_of(&object.location);
-                content.with_context(|| {
-                    format!("reading the bucket object {url} or storing it in the queue failed")
-                })
-            }
-            Origin::Row(row) => self.text_or_blob(row.text.clone().into_bytes(), key).await,
+
+        let dir = format!("{SUBMITTED}{unique_name}");
+        tokio::select! {
+            contents = self.store_all(inputs, &dir) => contents,
+            never = self.keep_blobs(&dir) => match never {},
         }
     }
 
-    async fn copy_object(
-        &self,
-        bucket: &Bucket,
-        object: &ObjectMeta,
-        key: String,
-    ) -> Result<Content> {
-        if object.size <= INLINE_BYTES_MAX {
-            return self.text_or_blob(bucket.read(object).await?, key).await;
+    /// Keeps garbage collection from removing the blobs in a directory, although no item names them yet.
+    async fn keep_blobs(&self, dir: &str) -> Infallible {
+        loop {
+            sleep(management::for_tests::fixed_time(
+                "KEEP_BLOBS_EVERY",
+                BLOB_AGE / 6,
+            ))
+            .await;
+            let key = format!("{dir}/{KEEP_MARKER}{}", crate::clock::now().ticks());
+            // Several markers in a row may fail without harm.
+            let _ = self.upload_bytes(&[], &key).await;
         }
-        let open = async || {
-            let content = bucket.get(object).await?.into_stream();
-            Ok((object.size, Body::wrap_stream(content)))
+    }
+
+    async fn store_all(&self, inputs: &[&Input], dir: &str) -> Result<Vec<Content>> {
+        let contents = stream::iter(inputs).map(|input| self.store(input, dir));
+        let contents: Vec<Content> = contents.buffered(TRANSFERS_MAX).try_collect().await?;
+
+        // A suspended process writes no markers. The blobs of the first transfers are the first to be removed then.
+        let mut stored = Vec::new();
+        for (input, content) in inputs.iter().zip(&contents) {
+            if let Content::Blob(key) = content {
+                stored.push((*input, key.as_str()));
+            }
+        }
+        let (first, later) = stored.split_at(stored.len().min(TRANSFERS_MAX));
+        if !self.restore_missing(first).await?.is_empty() {
+            self.restore_missing(later).await?;
+        }
+        Ok(contents)
+    }
+
+    /// Uploads the inputs whose blobs are missing in the store, and returns them.
+    pub(super) async fn restore_missing<'a>(
+        &self,
+        stored: &[StoredInput<'a>],
+    ) -> Result<Vec<&'a Input>> {
+        let keys: Vec<&str> = stored.iter().map(|(_, key)| *key).collect();
+        let missing = self.queue.client.remote()?.missing_blobs(&keys).await;
+        let lost = stored.iter().filter(|(_, key)| missing.contains(*key));
+        let uploads = stream::iter(lost)
+            .map(async |&(input, key)| self.upload(input, key).await.map(|()| input));
+        uploads.buffered(TRANSFERS_MAX).try_collect().await
+    }
+
+    async fn store(&self, input: &Input, dir: &str) -> Result<Content> {
+        let name = if input.name.len() <= NAME_BYTES_MAX {
+            &input.name
+        } else {
+            "file"
         };
-        self.queue.client.remote()?.upload_from(open, &key).await?;
-        Ok(Content::Blob(key))
+        // Two directories of one call may have files with the same name.
+        let key = format!("{dir}/{:016x}/{name}", hash(&input.id));
+
+        let text = match &input.origin {
+            Origin::File(path, _) => inline(path, input.size),
+            Origin::Row(row) => {
+                (row.text.len() as u64 <= INLINE_BYTES_MAX).then(|| row.text.clone())
+            }
+            Origin::Object(bucket, object) if object.size <= INLINE_BYTES_MAX => {
+                let copy = async { self.text_or_blob(bucket.read(object).await?, key).await };
+                return copy.await.with_context(|| describe_failure(input));
+            }
+            Origin::Object(..) => None,
+        };
+        match text {
+            Some(text) => Ok(Content::Text(text)),
+            None => self.upload(input, &key).await.map(|()| Content::Blob(key)),
+        }
     }
 
     async fn text_or_blob(&self, bytes: Vec<u8>, key: String) -> Result<Content> {
-        let length = bytes.len() as u64;
-        if length <= INLINE_BYTES_MAX
-            && let Ok(text) = str::from_utf8(&bytes)
-        {
+        if let Ok(text) = str::from_utf8(&bytes) {
             return Ok(Content::Text(text.to_owned()));
         }
-        let open = async || Ok((length, Body::from(bytes.clone())));
-        self.queue.client.remote()?.upload_from(open, &key).await?;
+        self.upload_bytes(&bytes, &key).await?;
         Ok(Content::Blob(key))
+    }
+
+    async fn upload(&self, input: &Input, key: &str) -> Result<()> {
+        let client = self.queue.client.remote()?;
+        let result = match &input.origin {
+            Origin::File(path, _) => client.upload(path, key).await,
+            Origin::Object(bucket, object) => {
+                let open = async || {
+                    let content = bucket.get(object).await?.into_stream();
+                    Ok((object.size, Body::wrap_stream(content)))
+                };
+                client.upload_from(open, key).await
+            }
+            Origin::Row(row) => self.upload_bytes(row.text.as_bytes(), key).await,
+        };
+        allow_existing(result).with_context(|| describe_failure(input))
+    }
+
+    async fn upload_bytes(&self, bytes: &[u8], key: &str) -> Result<()> {
+        let open = async || Ok((bytes.len() as u64, Body::from(bytes.to_vec())));
+        allow_existing(self.queue.client.remote()?.upload_from(open, key).await)
+    }
+}
+
+fn describe_failure(input: &Input) -> String {
+    match &input.origin {
+        Origin::File(path, _) => format!("uploading {} to the queue failed", path.display()),
+        Origin::Object(bucket, object) => {
+            let url = bucket.url_of(&object.location);
+            format!("reading the bucket object {url} or storing it in the queue failed")
+        }
+        Origin::Row(_) => format!("uploading the row {} to the queue failed", input.name),
     }
 }

@@ -7,10 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Once;
 
 use anyhow::{Context, Result, bail, ensure};
-use futures_util::{StreamExt, TryStreamExt, stream};
 use management::duration::millis;
 use queue::pipeline::Stage;
-use queue::{Again, Choice, Content, File, Receipt, RunName, Submission, Submitted, ask};
+use queue::{Again, Choice, File, Receipt, RunName, Submission, Submitted, ask};
 use serde_json::json;
 
 use super::Submitter;
@@ -26,8 +25,6 @@ use crate::worker::attempt::INLINE_BYTES_MAX;
 const FILES_MAX: usize = 500;
 /// A request gets no further files when their contents have this size.
 const REQUEST_BYTES: usize = 4 * 1024 * 1024;
-/// How many files are downloaded or uploaded at the same time.
-const TRANSFERS_MAX: usize = 4;
 
 /// How files are sent.
 #[derive(Clone, Copy, Default)]
@@ -94,6 +91,7 @@ impl Submitter {
         mut options: SendOptions,
     ) -> Result<(RunName, Vec<KnownRun>)> {
         let mut known_runs = self.compare_with_known(files).await?;
+        self.repair(files, &mut known_runs).await?;
         let has_from = self.args.from.is_some();
         let is_repeated = !options.remember && self.args.again;
         let run = choose_run(self.args.run.clone(), &known_runs, options)?;
@@ -143,6 +141,49 @@ impl Submitter {
             self.explain_unlisted(unlisted, is_repeated).await?;
         }
         Ok((run, known_runs))
+    }
+
+    /// Uploads the known files whose blobs were lost, and restarts those of them that have failed.
+    async fn repair(&self, files: &[Input], known_runs: &mut [KnownRun]) -> Result<()> {
+        let stored: Vec<_> = known_runs
+            .iter()
+            .flat_map(|known| &known.files)
+            .filter_map(|file| Some((&files[file.index], file.blob.as_deref()?)))
+            .collect();
+        if stored.is_empty() {
+            return Ok(());
+        }
+        let restored = self.restore_missing(&stored).await?;
+        let restored_ids: BTreeSet<_> = restored.iter().map(|input| input.id.clone()).collect();
+        if !restored_ids.is_empty() {
+            let files = count(restored_ids.len() as u64, "file");
+            explain(&format!(
+                "missing in the queue's blob store, and uploaded again: {files}"
+            ));
+        }
+
+        for known in known_runs {
+            let mut failed = Vec::new();
+            for file in &mut known.files {
+                let input = &files[file.index];
+                if file.has_failed && restored_ids.contains(&input.id) {
+                    file.has_failed = false;
+                    file.has_ended = false;
+                    failed.push(input);
+                }
+            }
+            if !failed.is_empty() {
+                let options = SendOptions {
+                    stays_open: known.run.open,
+                    are_known: true,
+                    // The intermediate results were probably lost together with the input.
+                    again: Some(Again::All),
+                    ..SendOptions::default()
+                };
+                self.send(known.name.clone(), &failed, options).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Sends the new files, and then the known ones if the queue has to check their results. Also returns the number
@@ -322,9 +363,7 @@ impl Submitter {
         options: SendOptions,
     ) -> Result<(usize, Receipt)> {
         let part = &files[..part_length(files)];
-        let contents =
-            stream::iter(part).map(|input| self.content(input, unique_name, options.are_known));
-        let contents: Vec<Content> = contents.buffered(TRANSFERS_MAX).try_collect().await?;
+        let contents = self.contents(part, unique_name, options.are_known).await?;
 
         // The ids of `make` cover the content already.
         let has_fingerprints = options.tracks_outputs && !self.queue.policy.has_portable_ids();

@@ -17,6 +17,7 @@ use super::sources::flag_meta;
 use crate::config::SubmitArgs;
 use crate::frozen;
 use crate::inputs::fingerprint::Fingerprint;
+use crate::protocol::calls::SUBMITTED;
 use crate::protocol::reply::unless_refused;
 use crate::rerun::NAMED_MAX;
 
@@ -48,6 +49,8 @@ pub(super) struct KnownFile {
     /// Whether a result was cancelled or overwritten.
     pub(super) is_lost: bool,
     pub(super) staleness: Option<Staleness>,
+    /// The key under which `submit` has uploaded the content.
+    pub(super) blob: Option<Box<str>>,
     fingerprint: Option<Fingerprint>,
 }
 
@@ -75,6 +78,10 @@ impl KnownRun {
             is_outdated: item.outdated > 0,
             is_lost: item.replaced + item.cancelled > 0,
             staleness: item.stale.first().map(|stale| stale.reason),
+            blob: item
+                .blob
+                .filter(|key| key.starts_with(SUBMITTED))
+                .map(Box::from),
             fingerprint: Fingerprint::parse(&item.fingerprint),
         });
         self.warnings.extend(item.warnings);

@@ -1,5 +1,6 @@
 //! Uploads and downloads blobs.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -11,13 +12,17 @@ use reqwest::header::CONTENT_LENGTH;
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use super::limits::TIMEOUT;
 use super::routes::Route;
 use super::{Client, failover};
+use crate::protocol::blobs::{BlobExists, BlobKeys, MissingBlob};
 use crate::protocol::reply::Unavailable;
 use crate::storage::blobs::{chunks, with_retries};
 
 /// How much of an error response is read.
 const ERROR_BYTES_MAX: usize = 64 * 1024;
+/// Maximum number of keys in one request.
+const KEYS_MAX: usize = 10_000;
 
 impl Client {
     /// Stores a file as a blob.
@@ -31,7 +36,8 @@ impl Client {
         self.upload_from(open, key).await
     }
 
-    /// Stores a blob. `open` returns its length and its content, for each try.
+    /// Stores a blob. `open` returns its length and its content, for each try. If the key is taken, the error is
+    /// [`BlobExists`].
     pub(crate) async fn upload_from(
         &self,
         open: impl AsyncFn() -> Result<(u64, reqwest::Body)>,
@@ -68,8 +74,9 @@ impl Client {
             }
         };
         match response {
-            // No other client uses this key, so an earlier try has succeeded and its response was lost.
-            Ok(response) if response.status() == StatusCode::CONFLICT => Ok(()),
+            Ok(response) if response.status() == StatusCode::CONFLICT => {
+                bail!(BlobExists(key.to_owned()))
+            }
             response => ensure_success(response).await.map(drop),
         }
     }
@@ -88,6 +95,12 @@ impl Client {
         let route = self.routes.current();
         let download = async {
             let response = self.execute(self.blob(&route, Method::GET, key)).await;
+            if response
+                .as_ref()
+                .is_ok_and(|it| it.status() == StatusCode::NOT_FOUND)
+            {
+                bail!(MissingBlob(key.to_owned()));
+            }
             let mut response = ensure_success(response).await?;
             while let Some(chunk) = response.chunk().await.map_err(connection_error)? {
                 self.traffic.bytes.add_received(chunk.len());
@@ -96,6 +109,34 @@ impl Client {
             Ok(to.flush().await?)
         };
         self.transfer(&route, download).await
+    }
+
+    /// The keys that are known to have no blob. There are none if the queue or its store cannot tell, because a call
+    /// that uploads nothing must also work with an earlier queue, and during an outage of the store.
+    pub(crate) async fn missing_blobs(&self, keys: &[&str]) -> BTreeSet<String> {
+        let mut missing = BTreeSet::new();
+        for some in keys.chunks(KEYS_MAX) {
+            let keys = some.iter().map(|&key| key.to_owned()).collect();
+            let route = self.routes.current();
+            let request = self.request(&route, Method::POST, &["v1", "missing-blobs"], &[]);
+            let query = async {
+                let response = self
+                    .execute(request.json(&BlobKeys { keys }).timeout(TIMEOUT))
+                    .await;
+                missing.extend(
+                    ensure_success(response)
+                        .await?
+                        .json::<BlobKeys>()
+                        .await?
+                        .keys,
+                );
+                Ok(())
+            };
+            if self.transfer(&route, query).await.is_err() {
+                break;
+            }
+        }
+        missing
     }
 
     /// Uploads or downloads a blob. If the address fails, the next try uses another one.

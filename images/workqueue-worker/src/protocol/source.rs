@@ -23,7 +23,8 @@ pub(crate) trait Source: Send + Sync {
     /// Writes a blob to a file. If the store cannot be reached, the error contains [`crate::protocol::reply::Unavailable`].
     fn fetch(&self, key: &str, to: &Path) -> Result<()>;
 
-    /// Stores a file as a blob, and may remove the file. Errors are those of [`Source::fetch`].
+    /// Stores a file as a blob, and may remove the file. Errors are those of [`Source::fetch`], and
+    /// [`crate::protocol::blobs::BlobExists`].
     fn store(&self, from: &Path, key: &str) -> Result<()>;
 
     /// Whether the worker may publish without notifying the queue, which has no other worker, no client, and no item of

@@ -20,7 +20,7 @@ use axum::extract::{
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, on, put};
+use axum::routing::{get, on, post, put};
 use axum::{Json, Router};
 use futures_util::stream;
 use management::secret::redact_text;
@@ -34,6 +34,7 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use crate::inputs::deps::DepsError;
+use crate::protocol::blobs::{BlobExists, BlobKeys};
 use crate::protocol::calls::{
     CALLS, Call, HOST_HEADER, INCLUDE_HEADER, QUEUE_HEADER, Received, SUBMITTED,
 };
@@ -397,6 +398,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
         ("/v1/results", get(results::fetch)),
         ("/v1/events", get(events)),
         ("/v1/blobs/{*key}", get(fetch)),
+        ("/v1/missing-blobs", post(missing_blobs)),
     ] {
         router = router.route(
             path,
@@ -561,6 +563,17 @@ async fn fetch(
     Ok(file_response(length, Body::from_stream(content)))
 }
 
+async fn missing_blobs(State(api): State<Arc<Api>>, body: Body) -> Result<Json<BlobKeys>, Problem> {
+    let BlobKeys { keys } = serde_json::from_slice(&bodies::read(body).await?)
+        .map_err(|error| Problem::bad_request(error.to_string()))?;
+    let keys = api
+        .blobs
+        .missing_inputs(keys)
+        .await
+        .map_err(|error| failed(&redact_text(&format!("{error:#}"))))?;
+    Ok(Json(BlobKeys { keys }))
+}
+
 /// The response with a file of a user.
 fn file_response(length: u64, content: Body) -> Response {
     let headers = [
@@ -585,7 +598,7 @@ async fn store(
     let stored = match api.blobs.read(&key).await.map(|blob| blob.is_some()) {
         Ok(true) => Err(Problem::new(
             StatusCode::CONFLICT,
-            format!("the blob {key} already exists, and blobs cannot be replaced; use another key"),
+            BlobExists(key).to_string(),
         )),
         Ok(false) => {
             let written = api.blobs.write(&key, length, &mut content).await;

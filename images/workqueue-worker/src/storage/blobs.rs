@@ -7,6 +7,7 @@
 mod failure;
 mod location;
 mod namespace;
+mod sweep;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use axum::body::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use management::outcomes::Outcomes;
@@ -24,7 +25,6 @@ use object_store::path::Path as Key;
 use object_store::{GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutOptions};
 use parking_lot::Mutex;
 use queue::records::Records;
-use queue::{Collected, Leftover, Leftovers};
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio_util::io::ReaderStream;
@@ -32,8 +32,11 @@ use tokio_util::io::ReaderStream;
 use self::failure::{explained, was_silent};
 pub(crate) use self::location::location;
 use self::namespace::{Namespace, is_named_by_queue};
+pub(crate) use self::sweep::Needed;
 pub(crate) use self::upload::{StoreKind, upload};
 use super::unless_missing;
+use crate::protocol::blobs::MissingBlob;
+use crate::protocol::calls::SUBMITTED;
 use crate::protocol::reply::Unavailable;
 use queue_store::QueueStore;
 use queue_store::redis::Differences;
@@ -50,8 +53,6 @@ pub(crate) const RETRY: Duration = Duration::from_millis(200);
 const QUEUES_DIR: &str = "workqueue-blobs";
 /// How many requests for single objects are sent at the same time.
 const LOOKUPS_MAX: usize = 16;
-/// Longest list of objects in one response.
-const LISTED_MAX: usize = 10_000;
 
 /// The blobs of one queue.
 #[derive(Clone)]
@@ -85,14 +86,6 @@ struct LegacyBlobs {
     is_same_store: bool,
     /// Keys that records named when blobs were last removed. `None` before the first removal.
     named: Mutex<Option<BTreeSet<String>>>,
-}
-
-/// Blobs that no record needs.
-#[derive(Default)]
-struct Unneeded {
-    objects: Vec<ObjectMeta>,
-    /// Keys of blobs of an earlier version that records still name.
-    still_named: BTreeSet<String>,
 }
 
 // === impl Blobs ===
@@ -172,16 +165,20 @@ impl Blobs {
     }
 
     async fn find(&self, key: &str) -> Result<Option<GetResult>> {
-        let mut objects = self.own_objects(key);
-        if self.may_be_shared(key) {
-            objects.push(below(&self.shared, key));
-        }
-        for object in objects {
+        for object in self.possible_objects(key) {
             if let Some(found) = unless_missing(self.store.get(&object).await)? {
                 return Ok(Some(found));
             }
         }
         Ok(None)
+    }
+
+    fn possible_objects(&self, key: &str) -> Vec<Key> {
+        let mut objects = self.own_objects(key);
+        if self.may_be_shared(key) {
+            objects.push(below(&self.shared, key));
+        }
+        objects
     }
 
     /// The objects that a blob may have in the queue's own directory. Long names are shortened, but earlier versions
@@ -245,8 +242,7 @@ impl Blobs {
     pub(crate) fn fetch_file(&self, key: &str, to: &Path) -> Result<()> {
         self.runtime.block_on(with_retries(async || {
             let blob = self.read(key).await?;
-            let (_length, mut content) =
-                blob.with_context(|| format!("the blob {key} is missing in the store"))?;
+            let (_length, mut content) = blob.ok_or_else(|| MissingBlob(key.to_owned()))?;
 
             let mut file = tokio::fs::File::create(to).await?;
             while let Some(chunk) = content.next().await {
@@ -265,6 +261,43 @@ impl Blobs {
             let length = file.metadata().await?.len();
             self.write(key, Some(length), chunks(file)).await
         }))
+    }
+
+    /// Does the same as [`Blobs::missing`] without listing all blobs of the queue.
+    pub(crate) async fn missing_inputs(&self, keys: BTreeSet<String>) -> Result<BTreeSet<String>> {
+        self.ensure_same_store()?;
+        let own = self.own();
+        let mut counts = BTreeMap::<Key, usize>::new();
+        for (call, _) in keys
+            .iter()
+            .filter_map(|key| key.strip_prefix(SUBMITTED)?.split_once('/'))
+        {
+            *counts
+                .entry(below(&own, &format!("{SUBMITTED}{call}")))
+                .or_default() += 1;
+        }
+
+        // For many files of one call, a listing is quicker than a request for each.
+        counts.retain(|_, count| *count > LOOKUPS_MAX);
+        let mut unlisted: BTreeMap<Key, String> = keys
+            .into_iter()
+            .map(|key| (object_below(&own, &key), key))
+            .collect();
+        for dir in counts.keys() {
+            let mut objects = self.store.list(Some(dir));
+            while let Some(object) = objects.try_next().await? {
+                unlisted.remove(&object.location);
+            }
+        }
+
+        let look_up = |key: String| async move {
+            let found = self.heads(self.possible_objects(&key)).await?;
+            anyhow::Ok(found.iter().all(Option::is_none).then_some(key))
+        };
+        let lookups = stream::iter(unlisted.into_values()).map(look_up);
+        let missing: Vec<Option<String>> =
+            lookups.buffer_unordered(LOOKUPS_MAX).try_collect().await?;
+        Ok(missing.into_iter().flatten().collect())
     }
 
     /// Returns the keys that have no blob.
@@ -299,137 +332,6 @@ impl Blobs {
         }
         Ok(missing)
     }
-
-    /// Whether [`Blobs::remember`] must be called before items are removed.
-    pub(crate) fn has_to_remember(&self) -> bool {
-        self.earlier()
-            .is_some_and(|earlier| earlier.named.lock().is_none())
-    }
-
-    /// Stores the keys that records name. A blob of an earlier version is recognised by its key when its record
-    /// was removed.
-    pub(crate) fn remember(&self, named: BTreeSet<String>) {
-        if let Some(earlier) = self.earlier() {
-            *earlier.named.lock() = Some(named);
-        }
-    }
-
-    /// Removes the blobs of this queue that are older than `before` and not needed.
-    pub(crate) async fn sweep(
-        &self,
-        needed: &BTreeSet<String>,
-        before: SystemTime,
-    ) -> Result<Collected> {
-        let unneeded = self.unneeded(needed, before).await?;
-        let mut removed = Collected::default();
-        for object in &unneeded.objects {
-            // Another program may have removed the object.
-            if unless_missing(self.store.delete(&object.location).await)?.is_some() {
-                removed.blobs += 1;
-                removed.bytes += object.size;
-            }
-        }
-        self.remember(unneeded.still_named);
-        Ok(removed)
-    }
-
-    /// Lists the blobs that [`Blobs::sweep`] would remove, and other objects that may come from a queue.
-    pub(crate) async fn leftovers(
-        &self,
-        needed: &BTreeSet<String>,
-        before: SystemTime,
-    ) -> Result<Leftovers> {
-        let removable = self.unneeded(needed, before).await?.objects;
-        let mut leftovers = Leftovers::default();
-        for object in &removable {
-            leftovers.blobs += 1;
-            leftovers.bytes += object.size;
-            add_to_list(&mut leftovers.removable, object);
-        }
-        let other_queues = self.other_queues().await?;
-        leftovers.other_queues = other_queues.iter().map(Key::to_string).collect();
-        if self.earlier().is_none() {
-            return Ok(leftovers);
-        }
-
-        let queues_dir = self.shared.clone().join(QUEUES_DIR);
-        let needed: BTreeSet<Key> = needed.iter().map(|key| below(&self.shared, key)).collect();
-        let removable: BTreeSet<&Key> = removable.iter().map(|object| &object.location).collect();
-        let mut objects = self.store.list(Some(&self.shared));
-        while let Some(object) = objects.try_next().await? {
-            let location = &object.location;
-            let is_of_queue = location.prefix_matches(&queues_dir);
-            if is_of_queue || needed.contains(location) || removable.contains(location) {
-                continue;
-            }
-            let parts: Vec<String> = location
-                .prefix_match(&self.shared)
-                .into_iter()
-                .flatten()
-                .map(|part| part.as_ref().to_owned())
-                .collect();
-            if is_named_by_queue(&parts.join("/")) {
-                leftovers.unclear_blobs += 1;
-                add_to_list(&mut leftovers.unclear, &object);
-            }
-        }
-        Ok(leftovers)
-    }
-
-    /// Finds the blobs that are older than `before` and not needed.
-    async fn unneeded(&self, needed: &BTreeSet<String>, before: SystemTime) -> Result<Unneeded> {
-        let needed_objects: BTreeSet<Key> = needed
-            .iter()
-            .flat_map(|key| self.own_objects(key))
-            .collect();
-        let mut unneeded = Unneeded::default();
-        let mut own_objects = BTreeSet::new();
-        let mut listed = self.store.list(Some(&self.own()));
-        while let Some(object) = listed.try_next().await? {
-            if self.earlier().is_some() {
-                own_objects.insert(object.location.clone());
-            }
-            let is_old = SystemTime::from(object.last_modified) < before;
-            if is_old && !needed_objects.contains(&object.location) {
-                unneeded.objects.push(object);
-            }
-        }
-        let Some(earlier) = self.earlier() else {
-            return Ok(unneeded);
-        };
-
-        // If a record names a blob that is not in the queue's own directory, an earlier version has stored it.
-        let is_of_earlier = |key: &&String| {
-            let mut objects = self.own_objects(key).into_iter();
-            is_named_by_queue(key) && !objects.any(|object| own_objects.contains(&object))
-        };
-        unneeded.still_named = needed.iter().filter(is_of_earlier).cloned().collect();
-        let previously_named = earlier.named.lock().clone().unwrap_or_default();
-        let dropped: Vec<Key> = previously_named
-            .difference(needed)
-            .filter(is_of_earlier)
-            .map(|key| below(&self.shared, key))
-            .collect();
-
-        // Another queue in the same place may have given the same name to a blob.
-        if earlier.is_same_store && !dropped.is_empty() && self.other_queues().await?.is_empty() {
-            for object in self.heads(dropped).await?.into_iter().flatten() {
-                if SystemTime::from(object.last_modified) < earlier.until {
-                    unneeded.objects.push(object);
-                }
-            }
-        }
-        Ok(unneeded)
-    }
-
-    /// The directories of other queues that have blobs below the same URL.
-    async fn other_queues(&self) -> Result<Vec<Key>> {
-        let queues_dir = self.shared.clone().join(QUEUES_DIR);
-        let listed = self.store.list_with_delimiter(Some(&queues_dir)).await;
-        let mut queues = unless_missing(listed)?.map_or(Vec::new(), |it| it.common_prefixes);
-        queues.retain(|dir| *dir != self.own());
-        Ok(queues)
-    }
 }
 
 // === impl QueueDir ===
@@ -453,16 +355,6 @@ impl QueueDir {
             own,
             earlier: earlier.map(Arc::new),
         }
-    }
-}
-
-/// Adds an object to a list, unless the list is full.
-fn add_to_list(list: &mut Vec<Leftover>, object: &ObjectMeta) {
-    if list.len() < LISTED_MAX {
-        list.push(Leftover {
-            name: object.location.to_string(),
-            bytes: object.size,
-        });
     }
 }
 

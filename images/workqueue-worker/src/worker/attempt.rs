@@ -39,6 +39,7 @@ use crate::exec::memory::{MeasuredItem, MemoryMeter, MemoryNote};
 use crate::exec::persistent::Persistent;
 use crate::exec::push::push;
 use crate::exec::{Ended, ExecTarget, Exit, Log, NotStarted, Record, Spawn, Stop, Streams, Task};
+use crate::protocol::blobs;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::source::{OutputTaken, Source, is_held};
 
@@ -713,8 +714,8 @@ pub(crate) fn keep_log(item: &Item, dir: &Path, source: &dyn Source) -> Option<S
     if !log.exists() {
         return None;
     }
-    let key = format!("logs/{}.{}", item.number, item.epoch);
-    match source.store(&log, &key) {
+    let key = blobs::log_key(item);
+    match blobs::allow_existing(source.store(&log, &key)) {
         Ok(()) => Some(key),
         Err(error) => {
             tracing::warn!(

@@ -20,6 +20,7 @@ mod harness;
 mod inputs;
 mod interrupt;
 mod lines;
+mod lost_blobs;
 mod make;
 mod management;
 mod memory;

@@ -1,14 +1,13 @@
 //! Garbage collection: removes expired items, and then the blobs that nothing needs.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use anyhow::Result;
-use queue::{Collected, FORGOTTEN_MAX, Leftovers, ask};
+use queue::{Choice, Collected, FORGOTTEN_MAX, Leftovers, State, ask};
 
 use super::{Api, LOG_TARGET};
-
-/// A younger blob is kept, because its item may not name it yet.
-const BLOB_AGE: Duration = Duration::from_hours(1);
+use crate::protocol::blobs::{BLOB_AGE, attempt_dir, log_key};
+use crate::storage::blobs::Needed;
 
 impl Api {
     /// Removes items that ended long ago, and blobs of this queue that no item needs.
@@ -17,10 +16,7 @@ impl Api {
             self.blobs.remember(self.broker.ask(ask::Blobs).await?);
         }
         let changed = self.forget_expired().await?;
-        // The time is read before the list of needed blobs, so blobs that are not on the list yet are newer.
-        let before = SystemTime::now() - BLOB_AGE;
-        let needed = self.broker.ask(ask::Blobs).await?;
-        let removed = self.blobs.sweep(&needed, before).await?;
+        let removed = self.blobs.sweep(&self.needed_blobs().await?).await?;
         let Collected { blobs, bytes, .. } = removed;
         if blobs > 0 {
             tracing::info!(
@@ -35,9 +31,42 @@ impl Api {
 
     /// Lists blobs that no item needs, and removes nothing.
     pub(super) async fn leftovers(&self) -> Result<Leftovers> {
-        let before = SystemTime::now() - BLOB_AGE;
-        let needed = self.broker.ask(ask::Blobs).await?;
-        self.blobs.leftovers(&needed, before).await
+        self.blobs.leftovers(&self.needed_blobs().await?).await
+    }
+
+    /// A blob is first new, then belongs to a running attempt, and is then named by an item. The three are read in
+    /// this order, so that no blob is missed on its way.
+    async fn needed_blobs(&self) -> Result<Needed> {
+        let since = SystemTime::now() - BLOB_AGE;
+        let prefixes = self.prefixes_of_attempts().await?;
+        let keys = self.broker.ask(ask::Blobs).await?;
+        Ok(Needed {
+            keys,
+            prefixes,
+            since,
+        })
+    }
+
+    /// Where running attempts store their blobs. A worker names them only when it has uploaded the last one.
+    async fn prefixes_of_attempts(&self) -> Result<Vec<String>> {
+        let mut prefixes = Vec::new();
+        let mut choice = Choice {
+            state: Some(State::Leased),
+            brief: Some(true),
+            ..Choice::default()
+        };
+        loop {
+            let page = self.broker.ask(ask::List(choice.clone())).await?;
+            prefixes.extend(
+                page.items
+                    .iter()
+                    .flat_map(|item| [attempt_dir(item), log_key(item)]),
+            );
+            choice.after = page.next;
+            if choice.after.is_none() {
+                return Ok(prefixes);
+            }
+        }
     }
 
     /// Removes all expired items, in steps between which the queue serves other requests. Returns their number.

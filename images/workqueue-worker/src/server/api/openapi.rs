@@ -6,6 +6,7 @@ use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use super::{Access, LastState};
+use crate::protocol::blobs::{BlobKeys, KEEP_MARKER};
 use crate::protocol::calls::{CALLS, SUBMITTED};
 use crate::protocol::tokens::Scope;
 use crate::server::broker::WorkerList;
@@ -80,7 +81,15 @@ pub(super) fn description() -> Value {
     upload["responses"] =
         json!({"201": {"description": "The blob was stored"}, "default": file_response["default"]});
     upload["description"] =
-        format!("The key of a file that is to be submitted must begin with `{SUBMITTED}`.").into();
+        format!("The key of a file that is to be submitted must begin with `{SUBMITTED}`. A blob that no item names is \
+         removed after an hour, unless a directory above it has a younger blob whose name begins with `{KEEP_MARKER}`.").into();
+    let keys = json!({"application/json": {"schema": generator.subschema_for::<BlobKeys>()}});
+    paths["/v1/missing-blobs"]["post"] = json!({
+        "summary": "Find out which of these blobs are missing in the store",
+        "security": security,
+        "requestBody": {"required": true, "content": keys},
+        "responses": {"200": {"description": "The missing blobs", "content": keys}, "default": file_response["default"]},
+    });
     for call in CALLS {
         let method = call.method.to_lowercase();
         paths[call.path][method] = call.operation(call.scope.as_str(), &mut generator);

@@ -19,6 +19,7 @@ use super::publish::{Conflict, publish, refuse};
 use super::sync_group::Member;
 use super::{Attempt, output_name, within};
 use crate::clock;
+use crate::protocol::blobs::{BlobExists, allow_existing, attempt_dir};
 use crate::protocol::source::{Output, is_held};
 
 /// Largest text that is stored in the item itself, and most bytes of all these texts together. Other files
@@ -112,12 +113,7 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
                     inline_budget -= size;
                     Content::Text(text)
                 }
-                None => Content::Blob({
-                    let (number, epoch) = (attempt.item.number, attempt.item.epoch);
-                    let key = format!("{number}.{epoch}/{name}");
-                    attempt.source.store(path, &key)?;
-                    key
-                }),
+                None => Content::Blob(store_blob(attempt, path, &name)?),
             },
         };
         files.push(File {
@@ -132,6 +128,20 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
         .map_err(io::Error::from)
         .context("flushing a directory of published results to disk (fsync) failed")?;
     Ok(files)
+}
+
+/// Stores an output, and returns its key.
+fn store_blob(attempt: &Attempt<'_>, path: &Path, name: &str) -> Result<String> {
+    let dir = attempt_dir(attempt.item);
+    let key = format!("{dir}/{name}");
+    match attempt.source.store(path, &key) {
+        // A restored queue repeats the numbers of items, so the existing blob may have other content.
+        Err(error) if error.is::<BlobExists>() => {
+            let key = format!("{dir}/{}/{name}", attempt.item.started_at.ticks());
+            allow_existing(attempt.source.store(path, &key)).map(|()| key)
+        }
+        result => result.map(|()| key),
+    }
 }
 
 /// Uploads the outputs if the stage publishes to a bucket. Returns the bucket, unless the queue must store the

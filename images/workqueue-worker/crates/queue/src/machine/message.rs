@@ -247,6 +247,9 @@ pub struct KnownItem {
     /// The `fingerprint` with which the item was last submitted.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub fingerprint: String,
+    /// Key of the blob with the item's only file, if it has one. A client can store a lost blob again under this key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blob: Option<String>,
     /// The stages that have no valid result, including `reduce` stages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stale: Vec<StaleResult>,

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::cache::brief_results_of_run;
 use crate::id::{self, ItemId, RunName};
-use crate::item::{Item, State};
+use crate::item::{Content, Item, State};
 use crate::machine::Transaction;
 use crate::machine::collecting::group::GroupId;
 use crate::machine::message::{Known, KnownItem, Reply, StaleResult, Staleness};
@@ -59,6 +59,9 @@ pub(crate) fn known(transaction: &mut Transaction<'_>, ids: &[ItemId]) -> Result
         own.stale
             .sort_by_key(|it| (layout.pipeline.position(&it.stage), it.reason));
         own.stale.dedup_by(|one, other| one.stage == other.stage);
+        if let Some(Content::Blob(key)) = item.files.only().map(|file| &file.content) {
+            own.blob = Some(key.clone());
+        }
         submitted.push(KnownItem {
             outdated: own.outdated + results.outdated,
             replaced: own.replaced + results.replaced,
