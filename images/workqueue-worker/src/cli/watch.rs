@@ -1,6 +1,10 @@
 //! `submit --watch`: submits files as they appear in directories, and again when they change.
 //!
-//! The queue remembers the files, so a restart of this command or of the queue repeats nothing.
+//! The queue remembers the files, so a restart of this command or of the queue repeats nothing. The command keeps
+//! asking for the files that it sees. That renews their records, and shows which ones a restore has lost.
+
+mod files;
+mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -8,36 +12,44 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use queue::ask;
+use queue::pipeline::Pipeline;
+use queue::{IDS_MAX, StageName, ask};
 use tokio::time::sleep;
 
+use self::files::{Progress, SubmittedItem, WatchedFiles};
 use super::Submitter;
-use super::inputs::Inputs;
+use super::inputs::{Input, Inputs, Origin};
 use super::sources::add_flag_meta;
 use super::submit::SendOptions;
-use crate::inputs::walk::{FileFilter, FileStatus, FoundFile, Walk, walk_apart};
+use crate::inputs::walk::{FileFilter, Walk, walk_apart};
 use crate::print::explain;
-use crate::protocol::refusal::RefusalKind;
-use crate::protocol::reply::{AskError, Unavailable};
+use crate::protocol::reply::AskError;
 use crate::rerun::output_directories;
 
 /// Interval between scans of the directories.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A file that has not changed for this time is complete, unless a process has it open for writing.
-const UNCHANGED_MIN: Duration = Duration::from_secs(2);
+/// The interval doubles up to this time while submissions fail, because each try may upload files.
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(8);
+/// Interval between the queries for submitted files. Each query has up to [`IDS_MAX`] of them.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A file that was found in a watched directory.
-struct Seen {
-    version: FileStatus,
-    since: Instant,
-    is_submitted: bool,
+/// The state of a running `submit --watch`.
+struct Watcher<'a> {
+    submitter: &'a Submitter,
+    filter: FileFilter,
+    files: WatchedFiles,
+    /// The messages about what the last scan could not read.
+    problems: BTreeSet<String>,
+    /// The directories to which the queue publishes.
+    outputs: Vec<PathBuf>,
+    /// The `reduce` stages of which the user was warned.
+    reported_stages: BTreeSet<StageName>,
 }
 
 impl Submitter {
-    /// Watches directories until the process is stopped.
+    /// Watches directories until the process is stopped. After the start, every error is retried.
     pub(super) async fn watch(&self) -> Result<u8> {
-        let dirs = &self.args.paths;
-        for dir in dirs {
+        for dir in &self.args.paths {
             let metadata = fs::metadata(dir)
                 .with_context(|| format!("cannot watch the directory {}", dir.display()))?;
             ensure!(
@@ -46,96 +58,203 @@ impl Submitter {
                 dir.display()
             );
         }
-        let filter = FileFilter::new(&self.args.inputs.filter)?;
+        let mut watcher = Watcher {
+            submitter: self,
+            filter: FileFilter::new(&self.args.inputs.filter)?,
+            files: WatchedFiles::default(),
+            problems: BTreeSet::new(),
+            outputs: Vec::new(),
+            reported_stages: BTreeSet::new(),
+        };
         // A token that is wrong from the start is an error. One that stops working later is being replaced.
         if let Err(AskError::Refused(reason)) = self.queue.client.ask(ask::Status).await {
             bail!("{reason}");
         }
+        if let Ok(pipeline) = self.queue.client.ask(ask::Pipeline).await {
+            watcher.warn_of_reports(&pipeline);
+        }
 
-        let mut files: BTreeMap<PathBuf, Seen> = BTreeMap::new();
-        let mut problems = BTreeSet::new();
-        let mut outputs = Vec::new();
+        let recheck_interval = management::for_tests::fixed_time("WATCH_RECHECK", RECHECK_INTERVAL);
+        let mut rechecked_at = Instant::now();
+        let mut interval = POLL_INTERVAL;
         loop {
-            let (found, new_problems) = look(dirs, &filter, &outputs);
-            for problem in new_problems.difference(&problems) {
-                explain(problem);
+            if rechecked_at.elapsed() >= recheck_interval {
+                // If the queue does not respond, the next round asks for these files again.
+                let _ = watcher.recheck().await;
+                rechecked_at = Instant::now();
             }
-            // The files of a directory that cannot be read now, such as a lost mount, are still known.
-            if new_problems.is_empty() {
-                let paths: BTreeSet<&PathBuf> = found
-                    .files
-                    .iter()
-                    .chain(&found.possible_outputs)
-                    .map(|file| &file.path)
-                    .collect();
-                files.retain(|path, _| paths.contains(path));
-            }
-            problems = new_problems;
-
-            let mut complete = Inputs::default();
-            complete.add(complete_files(found.files, &mut files));
-            complete.possible_outputs = complete_files(found.possible_outputs, &mut files);
-            let possible_outputs = complete
-                .possible_outputs
-                .iter()
-                .map(|file| file.path.as_path());
-            let mut paths: BTreeSet<PathBuf> = complete
-                .paths()
-                .chain(possible_outputs)
-                .map(PathBuf::from)
-                .collect();
-            if !paths.is_empty() && self.submit_watched(&mut complete, &mut outputs).await? {
-                // A file that was removed meanwhile, or may not be read, is looked at again.
-                for unreadable in &complete.skipped {
-                    paths.remove(&unreadable.path);
+            let due = watcher.scan();
+            interval = match watcher.submit(due).await {
+                Ok(()) => POLL_INTERVAL,
+                Err(error) => {
+                    explain(&format!("{error:#}; trying again"));
+                    RETRY_INTERVAL_MAX.min(2 * interval)
                 }
-                for path in paths {
-                    files
-                        .entry(path)
-                        .and_modify(|file| file.is_submitted = true);
-                }
-            }
-            sleep(POLL_INTERVAL).await;
+            };
+            sleep(interval).await;
         }
     }
 
-    /// Submits files that were found while the queue published to `outputs`. Returns false if they are still to submit,
-    /// because the queue could not be reached or publishes to other directories.
-    async fn submit_watched(
-        &self,
-        inputs: &mut Inputs,
-        outputs: &mut Vec<PathBuf>,
-    ) -> Result<bool> {
-        let submit = async {
+    /// Submits the new files, and makes the queue remember all of them.
+    async fn submit_and_remember(&self, files: &mut [Input], options: SendOptions) -> Result<()> {
+        let (run, known_runs) = self
+            .submit_files(
+                files,
+                SendOptions {
+                    remember: true,
+                    ..options
+                },
+            )
+            .await?;
+
+        // A file that an ordinary `submit` has sent would be forgotten after `retention`, and processed again.
+        let with_items = known_runs.iter().filter(|known| !known.name.is_empty());
+        let known: Vec<&Input> = with_items
+            .flat_map(|known| &known.files)
+            .map(|file| &files[file.index])
+            .collect();
+        if !known.is_empty() {
             let options = SendOptions {
                 remember: true,
-                ..self.send_options().await?
+                are_known: true,
+                ..SendOptions::default()
             };
-            let current = output_directories(&self.queue.ask_with_retries(&ask::Pipeline).await?);
-            if current != *outputs {
-                *outputs = current;
-                return Ok(false);
-            }
-            self.exclude_outputs(inputs).await?;
-            add_flag_meta(&self.args, &mut inputs.files)?;
-            if !inputs.files.is_empty() {
-                self.submit_files(&mut inputs.files, options).await?;
-            }
-            anyhow::Ok(true)
-        };
-        match submit.await {
-            Err(error) if is_temporary(&error) => {
-                explain(&format!("{error:#}; trying again"));
-                Ok(false)
-            }
-            result => result,
+            self.send(run, &known, options).await?;
         }
+        Ok(())
     }
 }
 
-fn is_temporary(error: &anyhow::Error) -> bool {
-    error.is::<Unavailable>()
-        || RefusalKind::of(&format!("{error:#}")) == RefusalKind::UnreadableDeps
+impl Watcher<'_> {
+    /// Returns the files that are to be submitted.
+    fn scan(&mut self) -> Inputs {
+        let (found, problems) = look(&self.submitter.args.paths, &self.filter, &self.outputs);
+        for problem in problems.difference(&self.problems) {
+            explain(problem);
+        }
+        // The files of a directory that cannot be read now, such as a lost mount, are still known.
+        if problems.is_empty() {
+            self.files.keep_only(&found);
+        }
+        self.problems = problems;
+
+        let mut inputs = Inputs::default();
+        inputs.add(self.files.select_due(found.files));
+        inputs.possible_outputs = self.files.select_due(found.possible_outputs);
+        inputs
+    }
+
+    async fn submit(&mut self, mut inputs: Inputs) -> Result<()> {
+        if inputs.files.is_empty() && inputs.possible_outputs.is_empty() {
+            return Ok(());
+        }
+        let submitter = self.submitter;
+        let options = submitter.send_options().await?;
+        let pipeline = submitter.queue.ask_with_retries(&ask::Pipeline).await?;
+        self.warn_of_reports(&pipeline);
+        let outputs = output_directories(&pipeline);
+        if outputs != self.outputs {
+            // The scan may have taken outputs for inputs, so it is repeated.
+            self.outputs = outputs;
+            return Ok(());
+        }
+
+        let possible_outputs: Vec<PathBuf> = inputs
+            .possible_outputs
+            .iter()
+            .map(|file| file.path.clone())
+            .collect();
+        submitter.exclude_outputs(&mut inputs).await?;
+        add_flag_meta(&submitter.args, &mut inputs.files)?;
+        if !inputs.files.is_empty() {
+            submitter
+                .submit_and_remember(&mut inputs.files, options)
+                .await?;
+        }
+
+        for path in &possible_outputs {
+            self.files.set(path, Progress::LeftOut(Instant::now()));
+        }
+        // A file that was removed meanwhile, or may not be read, is looked at again.
+        for unreadable in &inputs.skipped {
+            self.files.set(&unreadable.path, Progress::Pending);
+        }
+        for Input { origin, id, .. } in inputs.files {
+            if let Origin::File(path, _) = origin {
+                self.files.set(
+                    &path,
+                    Progress::Submitted(SubmittedItem {
+                        id,
+                        has_failed: false,
+                    }),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks for some of the submitted files, and makes those pending whose item or blob the queue has lost.
+    async fn recheck(&mut self) -> Result<()> {
+        let submitted = self.files.next_submitted(IDS_MAX);
+        if submitted.is_empty() {
+            return Ok(());
+        }
+        let client = self.submitter.queue.client.remote()?;
+        let ids = submitted.iter().map(|(_, item)| item.id.clone()).collect();
+        let known = client.ask(ask::Known(ids)).await?.submitted;
+        let known: BTreeMap<_, _> = known.iter().map(|item| (&item.id, item)).collect();
+
+        let mut newly_failed = BTreeMap::new();
+        for (path, earlier) in submitted {
+            let Some(item) = known.get(&earlier.id) else {
+                self.files.set(&path, Progress::Pending);
+                continue;
+            };
+            let has_failed = item.dead > 0;
+            if has_failed
+                && !earlier.has_failed
+                && let Some(key) = &item.blob
+            {
+                newly_failed.insert(key.as_str(), path.clone());
+            }
+            self.files.set(
+                &path,
+                Progress::Submitted(SubmittedItem {
+                    has_failed,
+                    ..earlier
+                }),
+            );
+        }
+
+        let missing = client
+            .missing_blobs(&Vec::from_iter(newly_failed.keys().copied()))
+            .await;
+        for path in missing
+            .iter()
+            .filter_map(|key| newly_failed.get(key.as_str()))
+        {
+            self.files.set(path, Progress::Pending);
+        }
+        Ok(())
+    }
+
+    /// Warns once of each `reduce` whose result replaces the previous one.
+    fn warn_of_reports(&mut self, pipeline: &Pipeline) {
+        for (at, stage) in pipeline.iter().filter(|(_, stage)| stage.collects_runs()) {
+            let replaces = pipeline
+                .stages_from(at)
+                .into_iter()
+                .any(|later| pipeline[later].replaces());
+            if replaces && self.reported_stages.insert(stage.name.clone()) {
+                explain(&format!(
+                    "warning: with --watch, the `reduce` stage {} gets only the files that appear together, so each \
+                     new file replaces a complete report with a report of that file; for a report of all files, run \
+                     `submit --wait` regularly instead",
+                    stage.name
+                ));
+            }
+        }
+    }
 }
 
 /// Finds the files of all directories, and describes what cannot be read.
@@ -159,81 +278,4 @@ fn look(dirs: &[PathBuf], filter: &FileFilter, outputs: &[PathBuf]) -> (Walk, BT
         }
     }
     (all, problems)
-}
-
-/// The files that are not submitted yet, and that are not being written any more.
-fn complete_files(found: Vec<FoundFile>, files: &mut BTreeMap<PathBuf, Seen>) -> Vec<FoundFile> {
-    let mut unchanged = Vec::new();
-    for file in found {
-        let version = file.status;
-        let new = || Seen {
-            version,
-            since: Instant::now(),
-            is_submitted: false,
-        };
-        let seen = files.entry(file.path.clone()).or_insert_with(new);
-        if seen.version != version {
-            *seen = new();
-        }
-        if !seen.is_submitted && seen.since.elapsed() >= UNCHANGED_MIN {
-            unchanged.push(file);
-        }
-    }
-    if unchanged.is_empty() {
-        return Vec::new();
-    }
-
-    let written = files_open_for_writing();
-    let is_written = |path: &Path| fs::canonicalize(path).is_ok_and(|path| written.contains(&path));
-    unchanged.retain(|file| !is_written(&file.path));
-    unchanged
-}
-
-/// All files that processes of this user have open for writing. A copy over a slow network can pause for
-/// longer than [`UNCHANGED_MIN`].
-fn files_open_for_writing() -> BTreeSet<PathBuf> {
-    let mut files = BTreeSet::new();
-    for pid in processes::pids() {
-        let process = PathBuf::from(format!("/proc/{pid}"));
-        let descriptors = fs::read_dir(process.join("fd"));
-        for descriptor in descriptors.into_iter().flatten().flatten() {
-            let info = process.join("fdinfo").join(descriptor.file_name());
-            if is_for_writing(&fs::read_to_string(info).unwrap_or_default())
-                && let Ok(file) = fs::read_link(descriptor.path())
-            {
-                files.insert(file);
-            }
-        }
-    }
-    files
-}
-
-/// Whether a file in `/proc/PID/fdinfo` describes a descriptor for writing.
-fn is_for_writing(info: &str) -> bool {
-    /// The bits of `open(2)` flags that say how a file may be used. 0 stands for reading only.
-    const ACCESS_MODE: u64 = 0o3;
-    let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
-    let flags = flags.and_then(|flags| u64::from_str_radix(flags.trim(), 8).ok());
-    flags.is_some_and(|flags| flags & ACCESS_MODE != 0)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs::File;
-
-    use super::{files_open_for_writing, is_for_writing};
-
-    #[test]
-    fn only_files_that_are_open_for_writing_are_found() {
-        let dir = tempfile::tempdir().unwrap();
-        let dir = dir.path().canonicalize().unwrap();
-        let _written = File::create(dir.join("written")).unwrap();
-        File::create(dir.join("read")).unwrap();
-        let _read = File::open(dir.join("read")).unwrap();
-
-        let found = files_open_for_writing();
-        assert!(found.contains(&dir.join("written")));
-        assert!(!found.contains(&dir.join("read")));
-        assert!(!is_for_writing("pos:\t0\nflags:\t0100000\n"));
-    }
 }

@@ -5,7 +5,6 @@
 
 use reqwest::StatusCode;
 
-pub(crate) const UNREADABLE_DEPS: &str = "the queue takes no files until it can read the `deps`";
 pub(crate) const REJECTED_STORE_KEY: &str = "the queue's blob store rejects its credentials";
 
 /// The queue's response to a request that it does not accept.
@@ -25,8 +24,6 @@ pub(crate) enum RefusalKind {
     UnknownUsage,
     /// The queue has the endpoint, but not with this HTTP method.
     UnknownMethod,
-    /// The queue takes submissions again when the files are back.
-    UnreadableDeps,
     /// Workers wait for a valid key, but a command that ends by itself fails.
     RejectedStoreKey,
     Other,
@@ -48,8 +45,6 @@ impl RefusalKind {
             Self::UnknownRemember
         } else if message.contains("`usage`") {
             Self::UnknownUsage
-        } else if message.contains(UNREADABLE_DEPS) {
-            Self::UnreadableDeps
         } else if message.contains(REJECTED_STORE_KEY) {
             Self::RejectedStoreKey
         } else if message == StatusCode::METHOD_NOT_ALLOWED.as_str() {

@@ -39,7 +39,6 @@ use crate::protocol::calls::{
     CALLS, Call, HOST_HEADER, INCLUDE_HEADER, QUEUE_HEADER, Received, SUBMITTED,
 };
 use crate::protocol::outcome::RunOutcome;
-use crate::protocol::refusal::UNREADABLE_DEPS;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::{Scope, Tokens};
 use crate::server::broker::{Broker, WorkerList, release};
@@ -234,7 +233,7 @@ impl Api {
         match request {
             Request::Submit(_) => match reader.refresh(&self.broker, AGE_MAX).await {
                 Err(error) if error.is::<DepsError>() => Err(Problem::unprocessable(format!(
-                    "{UNREADABLE_DEPS}: {error}"
+                    "the queue takes no files until it can read the `deps`: {error}"
                 ))),
                 result => result.map(|()| false).map_err(|error| failed(&error)),
             },

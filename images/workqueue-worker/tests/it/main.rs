@@ -45,4 +45,5 @@ mod tokens;
 mod uploads;
 mod verdict;
 mod waiting;
+mod watching;
 mod whole_results;

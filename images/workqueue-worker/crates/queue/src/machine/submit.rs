@@ -73,7 +73,7 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
 
         if transaction.records.get(&key::item(&item.id))?.is_some() {
             receipt.known += 1;
-            update_fingerprint(transaction, &item)?;
+            update_known(transaction, &item)?;
             if let Some(again) = again {
                 make_again(transaction, &item.id, again)?;
             }
@@ -110,12 +110,21 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
     Ok(Reply::Submitted(receipt))
 }
 
-fn update_fingerprint(transaction: &mut Transaction<'_>, submitted: &Item) -> Result<()> {
-    if !submitted.fingerprint.is_empty()
-        && let Some(mut known) = transaction.view().item(&submitted.id)?
-        && known.fingerprint != submitted.fingerprint
-    {
+/// Gives a known item the fingerprint and the `remember` with which it was submitted again.
+fn update_known(transaction: &mut Transaction<'_>, submitted: &Item) -> Result<()> {
+    let has_fingerprint = !submitted.fingerprint.is_empty();
+    if !has_fingerprint && !submitted.remember {
+        return Ok(());
+    }
+    let Some(mut known) = transaction.view().item(&submitted.id)? else {
+        return Ok(());
+    };
+    let has_new_fingerprint = has_fingerprint && known.fingerprint != submitted.fingerprint;
+    if has_new_fingerprint {
         known.fingerprint.clone_from(&submitted.fingerprint);
+    }
+    if has_new_fingerprint || submitted.remember && !known.remember {
+        known.remember |= submitted.remember;
         transaction.update(&known)?;
     }
     Ok(())

@@ -44,7 +44,8 @@ impl Pipeline {
     }
 
     /// All stages with their positions.
-    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (StagePosition, &Stage)> {
+    #[must_use]
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (StagePosition, &Stage)> {
         self.positions().map(|at| (at, &self[at]))
     }
 

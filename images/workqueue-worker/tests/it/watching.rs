@@ -1,0 +1,137 @@
+//! A watcher that outlives failures, restores and the queue's `retention`.
+
+use std::fs;
+use std::net::Shutdown;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use testing::server::{Request, Server};
+use testing::{Child, Signal, wait};
+
+use crate::harness::{Served, program};
+
+const PIPELINE: &str = "
+retention: {done: 1ms}
+stages: {copy: {run: [cp, '{in}', '{out}'], publish: out, retry: {max: 1}}}
+";
+
+fn watch(served: &Served, url: &str) -> Child {
+    let mut command = program(&["submit", "--watch", "--url", url, "in"]);
+    command
+        .current_dir(served.dir.path(""))
+        .env("TEST_WATCH_RECHECK", "1ms");
+    Child::start(command)
+}
+
+/// Starts a watcher whose requests pass `inspect` on their way to the queue.
+fn watch_through(
+    served: &Served,
+    inspect: impl Fn(&Request) + Send + Sync + 'static,
+) -> (Child, Server) {
+    let queue_address = served.at;
+    let proxy = Server::streaming(move |request, client| {
+        inspect(request);
+        request.forward(queue_address, client)?;
+        client.shutdown(Shutdown::Both)
+    });
+    (watch(served, &format!("http://{}", proxy.address)), proxy)
+}
+
+fn until_copied(served: &Served) {
+    wait::until("each input has its output", || {
+        served.dir.files("out") == served.dir.files("in")
+    });
+}
+
+#[test]
+fn a_file_that_is_renamed_during_an_upload_is_submitted_under_its_new_name() {
+    let served = Served::new(PIPELINE);
+    let _queue = served.start("run", "queue", &[]);
+    for number in 0..8 {
+        served
+            .dir
+            .write(&format!("in/{number}"), &"x".repeat(40_000));
+    }
+    let dir = served.dir.path("in");
+    let _watcher = watch_through(&served, move |request| {
+        if request.method == "PUT" {
+            let _ = fs::rename(dir.join("7"), dir.join("renamed"));
+        }
+    });
+    until_copied(&served);
+    assert!(served.dir.path("out/renamed").exists());
+}
+
+#[test]
+fn items_and_blobs_that_a_restore_has_lost_are_submitted_again() {
+    let served = Served::new(PIPELINE);
+    let [backup, state, restored] =
+        ["backup", "queue", "restored"].map(|it| served.dir.path(it).display().to_string());
+    let mut queue = served.start("serve", "queue", &[]);
+    served.dir.write("in/before", &"x".repeat(40_000));
+    let _watcher = watch(&served, &served.url());
+    served.until_count("ready", 1);
+    queue.signal(Signal::SIGTERM);
+    queue.end();
+    assert!(
+        program(&["export", &backup, "--state", &state])
+            .status()
+            .unwrap()
+            .success()
+    );
+
+    let queue = served.start("serve", "queue", &[]);
+    served.dir.write("in/after", "text");
+    served.until_count("ready", 2);
+    drop(queue);
+
+    assert!(
+        program(&["import", &backup, "--state", &restored])
+            .status()
+            .unwrap()
+            .success()
+    );
+    let _queue = served.start("run", "restored", &[]);
+    until_copied(&served);
+}
+
+#[test]
+fn a_watcher_keeps_asking_for_its_files_and_repeats_none_that_another_call_has_sent() {
+    let served = Served::new(PIPELINE);
+    let _queue = served.start("run", "queue", &[]);
+    served.dir.write("in/a", "text");
+    served.submit("in", &["--wait"]);
+    let queries = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&queries);
+    let _watcher = watch_through(&served, move |request| {
+        counter.fetch_add(request.path.ends_with("/known").into(), Relaxed);
+    });
+    wait::until("the item is marked", || {
+        served.items().values().all(|item| item["remember"] == true)
+    });
+
+    served.ask(&["gc"]);
+    queries.store(0, Relaxed);
+    wait::until("the record is renewed twice", || queries.load(Relaxed) >= 2);
+    served.dir.write("in/b", "text");
+    until_copied(&served);
+    assert_eq!(served.items().len(), 1);
+}
+
+#[test]
+fn a_watcher_warns_only_of_reports_that_each_file_would_replace() {
+    let served = Served::new(
+        "stages:
+           copy: {run: [cat], publish: out, replace: true}
+           batch: {kind: reduce, needs: [copy], run: [cat]}
+           total: {kind: reduce, needs: [copy], run: [cat]}
+           chart: {needs: [total], run: [cat], publish: charts, replace: true}",
+    );
+    let _queue = served.start("serve", "queue", &[]);
+    let watcher = watch(&served, &served.url());
+    wait::until("the warning", || {
+        watcher.log().concat().contains("`reduce` stage total")
+    });
+    assert!(!watcher.log().concat().contains("stage batch"));
+}
