@@ -76,7 +76,7 @@ fn a_stage_reads_an_edited_output_but_not_that_of_another_input() {
     assert_eq!(queue.dir.files("months")["january"], "january");
 }
 
-/// Follows the order of `several-images.md`. The variable `IMAGE` stands for the worker's image.
+/// Follows the order of `several-hosts.md`. The variable `IMAGE` stands for the worker's image.
 #[test]
 fn all_results_come_from_the_new_image_if_the_workers_are_replaced_first() {
     let pipeline = "stages: {ocr: {run: [printenv, IMAGE], stdout: out, env: {TAG: old}, publish: out, replace: true}}";

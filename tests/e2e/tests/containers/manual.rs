@@ -217,8 +217,8 @@ fn workqueue_worker_quickstart() -> Result<()> {
 }
 
 #[test]
-fn workqueue_worker_with_one_image_per_stage() -> Result<()> {
-    const PAGE: &str = "docs/workqueue-worker/several-images.md";
+fn workqueue_worker_on_several_hosts() -> Result<()> {
+    const PAGE: &str = "docs/workqueue-worker/several-hosts.md";
     let reader = Reader::new()?;
     reader.save_files_of(PAGE)?;
     let store = main_container("SEAWEEDFS_IMAGE", "chrislusf/seaweedfs:3.97");
@@ -245,5 +245,19 @@ fn workqueue_worker_with_one_image_per_stage() -> Result<()> {
         report == "./a.txt:3 different words\n./b.txt:1 different words\n",
         "{report}"
     );
+
+    // The backup has the first two texts. A third one is newer, and large enough for a blob.
+    reader.run(&format!(
+        "yes blue | head -n 9000 | curl -sf -o /dev/null -T - {bucket}/texts/c.txt"
+    ))?;
+    for command in ["submit --wait", "appendonly.aof"] {
+        let output = reader.run(&reader.commands_with(PAGE, command)?)?;
+        ensure!(output.contains("new=1 known=2"), "{output}");
+        let longer_report = reader.run(&format!("curl -sf {bucket}/results/report.txt"))?;
+        ensure!(
+            longer_report == format!("{report}./c.txt:1 different words\n"),
+            "{longer_report}"
+        );
+    }
     Ok(())
 }
