@@ -179,6 +179,7 @@ impl<D: Disk> Tail<D> {
             if let Some(unidentified) = self.unidentified_files.get(&inode)
                 && !unidentified.has_content()
                 && !self.may_be_filled(unidentified, now)
+                && !unidentified.has_grown()
             {
                 self.unidentified_files.remove(&inode);
             }

@@ -76,6 +76,15 @@ impl<F> UnidentifiedFile<F> {
         self.stat.unclear || self.stat.size > 0
     }
 
+    /// Whether the open file has become longer since the last check, which may be seconds ago for a quiet file.
+    pub(super) fn has_grown(&self) -> bool
+    where
+        F: File,
+    {
+        let stat = self.file.as_deref().and_then(|file| file.stat().ok());
+        stat.is_some_and(|stat| stat.size > self.stat.size)
+    }
+
     /// Whether programs have the file open.
     pub(super) fn writers(&self) -> Writers
     where

@@ -221,3 +221,19 @@ fn a_cleanup_frees_all_its_logs_but_saves_their_lines_first() {
     assert_eq!(lines(&machine.store), ["a", "b", "c"]);
     assert!(machine.tail.incidents.lost_bytes().is_empty());
 }
+
+#[test]
+fn a_log_that_was_empty_for_long_is_saved_if_it_vanishes_right_after_its_first_line() {
+    for quiet_seconds in 60..63 {
+        let mut machine = Machine::new();
+        machine.files.0.lock().writers = Writers::Gone;
+        machine.files.write("c.log", "", machine.now.wall.ticks());
+        machine.run(quiet_seconds);
+        machine
+            .files
+            .write("c.log", "c\n", machine.now.wall.ticks());
+        machine.delete("c.log");
+        machine.run(10);
+        assert_eq!(lines(&machine.store), ["a", "b", "c"]);
+    }
+}
