@@ -5,7 +5,7 @@
 
 pub mod chunks;
 
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -155,18 +155,26 @@ pub fn beginning_now<F: File + ?Sized>(file: &F, end: u64) -> io::Result<Beginni
 /// Whether a file has these pieces, one after the other, beginning at `offset`.
 pub(crate) fn has_bytes_at(file: &impl File, offset: u64, pieces: &[Bytes]) -> io::Result<bool> {
     let length: usize = pieces.iter().map(Bytes::len).sum();
-    let range = FileReader { file, at: offset }.take(length as u64);
-    let mut reader = BufReader::with_capacity(length.min(COMPARISON_BUFFER_BYTES), range);
-    for piece in pieces {
-        let mut expected = &piece[..];
-        while !expected.is_empty() {
-            let found = reader.fill_buf()?;
-            let count = found.len().min(expected.len());
-            if count == 0 || found[..count] != expected[..count] {
-                return Ok(false);
-            }
-            reader.consume(count);
-            expected = &expected[count..];
+    let mut buffer = vec![0; length.min(COMPARISON_BUFFER_BYTES)];
+    let mut pieces = pieces.iter();
+    let mut expected: &[u8] = &[];
+    for start in (0..length).step_by(COMPARISON_BUFFER_BYTES) {
+        buffer.truncate(length - start);
+        if file.read_at(&mut buffer, offset + start as u64)? < buffer.len() {
+            return Ok(false);
+        }
+
+        // One read may cover many small pieces, or a part of a large one.
+        let mut found = &buffer[..];
+        while let Some(rest) = found.strip_prefix(expected)
+            && let Some(piece) = pieces.next()
+        {
+            found = rest;
+            expected = piece;
+        }
+        match expected.strip_prefix(found) {
+            Some(rest) => expected = rest,
+            None => return Ok(false),
         }
     }
     Ok(true)

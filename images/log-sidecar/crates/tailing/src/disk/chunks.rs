@@ -125,10 +125,10 @@ impl Chunk {
         }
     }
 
-    /// Compresses the bytes, unless that fails or saves nothing.
+    /// Compresses the bytes, unless that saves nothing. LZ4 takes half the CPU time of Zstandard.
     fn compress(&mut self) {
         if let Self::Plain(bytes) = self
-            && let Ok(frame) = zstd::bulk::compress(bytes, 1)
+            && let frame = lz4_flex::block::compress(bytes)
             && frame.len() < bytes.len()
         {
             *self = Self::Compressed {
@@ -144,7 +144,7 @@ impl Chunk {
             Self::Compressed {
                 frame,
                 plain_length,
-            } => zstd::bulk::decompress(frame, *plain_length)
+            } => lz4_flex::block::decompress(frame, *plain_length)
                 .expect("this process has compressed the frame")
                 .into(),
         }

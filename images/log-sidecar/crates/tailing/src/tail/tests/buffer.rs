@@ -117,3 +117,26 @@ fn each_version_of_a_file_is_saved_if_only_its_middle_changes_between_uploads() 
         );
     }
 }
+
+#[test]
+fn one_changed_byte_is_found_among_pieces_of_any_size() {
+    let files = Files::default();
+    let text = kilobytes(100);
+    files.write("a.log", &format!("saved\n{text}more\n"), 0);
+    let file = files.open(Path::new("/logs/a.log")).unwrap();
+    for piece_bytes in [1, 700, 32_768, 40_000, 100_000] {
+        for changed_index in [None, Some(0), Some(32_767), Some(32_768), Some(99_999)] {
+            let mut bytes = text.clone().into_bytes();
+            if let Some(index) = changed_index {
+                bytes[index] = b'!';
+            }
+            let pieces = Vec::from_iter(bytes.chunks(piece_bytes).map(Bytes::copy_from_slice));
+            let is_found = crate::disk::has_bytes_at(&file, 6, &pieces).unwrap();
+            assert_eq!(
+                is_found,
+                changed_index.is_none(),
+                "{piece_bytes}, {changed_index:?}"
+            );
+        }
+    }
+}
