@@ -348,12 +348,15 @@ fn on_a_bad_way(port: u16) {
         "cut: {raw: 1KiB, age: 100ms}",
     );
     let child = rig.start();
-    for round in 0..6 {
-        rig.write("a.log", &lines(round * 30..round * 30 + 30));
-        wait::until("something breaks", || way.faults() > u64::from(round));
-    }
+    // A connection may carry several uploads before it breaks, so the log must keep growing.
+    let mut written = 0;
+    wait::until("six connections have broken", || {
+        rig.write("a.log", &lines(written..written + 1));
+        written += 1;
+        written >= 180 && way.faults() >= 6
+    });
     way.set_bad(false);
-    rig.finish(child, 180);
+    rig.finish(child, written);
     assert_eq!(rig.run(&["prune", "--keep", "0s"]).status.code(), Some(0));
 }
 
