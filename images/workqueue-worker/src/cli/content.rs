@@ -51,12 +51,9 @@ impl Submitter {
 
     /// Keeps garbage collection from removing the blobs in a directory, although no item names them yet.
     async fn keep_blobs(&self, dir: &str) -> Infallible {
+        let interval = management::for_tests::fixed_time("KEEP_BLOBS_EVERY", BLOB_AGE / 6);
         loop {
-            sleep(management::for_tests::fixed_time(
-                "KEEP_BLOBS_EVERY",
-                BLOB_AGE / 6,
-            ))
-            .await;
+            sleep(interval).await;
             let key = format!("{dir}/{KEEP_MARKER}{}", crate::clock::now().ticks());
             // Several markers in a row may fail without harm.
             let _ = self.upload_bytes(&[], &key).await;

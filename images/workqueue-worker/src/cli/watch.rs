@@ -97,15 +97,11 @@ impl Submitter {
 
     /// Submits the new files, and makes the queue remember all of them.
     async fn submit_and_remember(&self, files: &mut [Input], options: SendOptions) -> Result<()> {
-        let (run, known_runs) = self
-            .submit_files(
-                files,
-                SendOptions {
-                    remember: true,
-                    ..options
-                },
-            )
-            .await?;
+        let options = SendOptions {
+            remember: true,
+            ..options
+        };
+        let (run, known_runs) = self.submit_files(files, options).await?;
 
         // A file that an ordinary `submit` has sent would be forgotten after `retention`, and processed again.
         let with_items = known_runs.iter().filter(|known| !known.name.is_empty());

@@ -111,25 +111,20 @@ impl Client {
         self.transfer(&route, download).await
     }
 
-    /// The keys that are known to have no blob. There are none if the queue or its store cannot tell, because a call
-    /// that uploads nothing must also work with an earlier queue, and during an outage of the store.
+    /// Returns the keys whose blobs the queue reports as missing. If a request fails, the unchecked blobs count as
+    /// present, so that resubmitting known files works with an older queue and during an outage of the store.
     pub(crate) async fn missing_blobs(&self, keys: &[&str]) -> BTreeSet<String> {
         let mut missing = BTreeSet::new();
-        for some in keys.chunks(KEYS_MAX) {
-            let keys = some.iter().map(|&key| key.to_owned()).collect();
+        for batch in keys.chunks(KEYS_MAX) {
+            let keys = batch.iter().map(|&key| key.to_owned()).collect();
             let route = self.routes.current();
             let request = self.request(&route, Method::POST, &["v1", "missing-blobs"], &[]);
             let query = async {
                 let response = self
                     .execute(request.json(&BlobKeys { keys }).timeout(TIMEOUT))
                     .await;
-                missing.extend(
-                    ensure_success(response)
-                        .await?
-                        .json::<BlobKeys>()
-                        .await?
-                        .keys,
-                );
+                let body: BlobKeys = ensure_success(response).await?.json().await?;
+                missing.extend(body.keys);
                 Ok(())
             };
             if self.transfer(&route, query).await.is_err() {

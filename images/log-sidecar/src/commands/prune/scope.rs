@@ -72,7 +72,8 @@ impl<'a> Scope<'a> {
         self.places.extend_from_slice(&self.prefixes);
     }
 
-    /// The possible owners of the generation in this directory. There are none if it is outside the scope.
+    /// Returns each combination of namespace, pod and container that could have written the generation in `dir`.
+    /// An empty list means that `prune` must not delete the generation.
     pub(super) fn owners(&self, dir: &str) -> Vec<Owner> {
         let mut owners = Vec::new();
         for place in &self.places {
