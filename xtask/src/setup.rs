@@ -59,6 +59,7 @@ fn install_for_tests() -> Result<()> {
     // A test would install these too, but within its own time limit.
     for package in [
         testing::python::REDIS_APPLICATIONS,
+        testing::python::CELERY_BEAT,
         testing::python::MOTO,
         testing::python::DUCKDB,
         testing::seaweed::PACKAGE,

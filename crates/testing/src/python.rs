@@ -15,6 +15,10 @@ pub const PROMETHEUS_CLIENT: &str = "prometheus_client==0.27.0";
 pub const REDIS_APPLICATIONS: &str = "celery==5.7.0 django==5.2.20 \
      kombu==5.7.0 packaging==26.4 python-redis-lock==4.0.1 redis==8.2.1 rq==3.1.0";
 
+/// Packages for Celery beat with its schedule in Redis.
+pub const CELERY_BEAT: &str =
+    "celery==5.7.0 celery-redbeat==2.4.2 kombu==5.7.0 packaging==26.4 redis==8.2.1";
+
 /// Packages for `moto_server`, which imitates S3. The extra `server` would add those for all other services of AWS,
 /// which take minutes to install on a busy machine.
 pub const MOTO: &str = "moto[s3]==5.2.7 flask==3.1.3 flask-cors==6.0.5";
