@@ -124,6 +124,7 @@ pub(super) const TESTS: &[Package] = &[
     program("jq"),
     program("openssl"),
     package("procps", Program("kill")),
+    program("strace"),
 ];
 
 /// The peers that the benchmarks need beyond [`TESTS`].
