@@ -38,6 +38,7 @@ x-leader-elector: &leader-elector
   extends: {file: sidecars/leader-elector.yml, service: leader-elector}
   environment:
     LEADER_ELECTOR_ELECTION: work
+    # A short lease, for a quick demonstration. Use 15s or more, which outlasts a stall.
     LEADER_ELECTOR_TTL: 3s
     # A sidecar that is stopped alone keeps the lease until its application has stopped leading.
     LEADER_ELECTOR_AWAIT_RESIGN: "true"

@@ -3,6 +3,7 @@ services:
     extends: {file: patterns/compose/sidecars/pod.yml, service: pod}
   elector:
     extends: {file: patterns/compose/sidecars/leader-elector.yml, service: leader-elector}
+    # A short lease, for a quick demonstration. Use 15s or more, which outlasts a stall.
     command: [--backend, single, --ttl, 2s]
   app:
     image: ${PYTHON_IMAGE:-python:3.12-slim}
