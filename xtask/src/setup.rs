@@ -60,6 +60,7 @@ fn install_for_tests() -> Result<()> {
     for package in [
         testing::python::REDIS_APPLICATIONS,
         testing::python::CELERY_BEAT,
+        testing::python::MEMCACHED_APPLICATIONS,
         testing::python::MOTO,
         testing::python::DUCKDB,
         testing::seaweed::PACKAGE,

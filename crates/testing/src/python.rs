@@ -19,6 +19,9 @@ pub const REDIS_APPLICATIONS: &str = "celery==5.7.0 django==5.2.20 \
 pub const CELERY_BEAT: &str =
     "celery==5.7.0 celery-redbeat==2.4.2 kombu==5.7.0 packaging==26.4 redis==8.2.1";
 
+/// Packages with which Django and other applications use memcached.
+pub const MEMCACHED_APPLICATIONS: &str = "django==5.2.20 pymemcache==4.0.0";
+
 /// Packages for `moto_server`, which imitates S3. The extra `server` would add those for all other services of AWS,
 /// which take minutes to install on a busy machine.
 pub const MOTO: &str = "moto[s3]==5.2.7 flask==3.1.3 flask-cors==6.0.5";
