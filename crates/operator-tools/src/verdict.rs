@@ -48,7 +48,7 @@ pub(crate) async fn assess(parts: &ApiParts) -> Facts {
 fn add_reload(parts: &ApiParts, facts: &mut Facts) {
     if let Some(reason) = parts.reloader.last_failure() {
         let cause = format!("the last reload failed: {reason}");
-        let remedy = "correct the file before the next restart, and reload; the old configuration stays in use until then";
+        let remedy = "fix this cause before the next restart, and run `ctl reload`; the old configuration stays in use until then";
         facts.report(
             Level::Warning,
             lifecycle::CONFIGURATION_CHECK,
