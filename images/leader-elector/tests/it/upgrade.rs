@@ -11,6 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use raft_leases::Boottime;
 use serde_json::{Value, json};
 use testing::{Child, http, wait};
 
@@ -204,6 +205,52 @@ fn an_old_majority_rejoins_whichever_version_has_recovered() {
         group.introduce();
         await_one_group(&group, &lease);
     }
+}
+
+/// The versions differ in when the lease of a waiting candidate starts to count, and the Raft leader's opinion ends it.
+#[test]
+fn a_lease_from_the_queue_lasts_until_its_deadline_whichever_version_leads_the_group() {
+    let old = old_binary();
+    let current = Path::new(BINARY);
+    for (following, leading) in [(current, &*old), (&*old, current)] {
+        let mut group = Group::prepare(3, &[]);
+        for (number, program) in [following, leading, leading].into_iter().enumerate() {
+            group.launch_binary(program, number);
+        }
+        group.introduce();
+        while group.leader() == 0 {
+            group.kill(0);
+            group.leader();
+            group.launch_binary(following, 0);
+            group.introduce();
+        }
+        (0..3).for_each(|number| group.await_ready(number));
+
+        let [first, second, third] = addresses(&group);
+        thread::scope(|scope| {
+            scope.spawn(|| check_deadline_after_waiting("at-first", first, third));
+            scope.spawn(|| check_deadline_after_waiting("at-second", second, third));
+        });
+    }
+}
+
+/// A candidate at `member` gets the lease from the queue and never renews it. Its rival must wait for its deadline.
+fn check_deadline_after_waiting(election: &str, member: SocketAddr, other_member: SocketAddr) {
+    let path = format!("/v1/elections/{election}/acquire");
+    let acquire = |at, holder: &str, ttl_ms: u64| {
+        let body = json!({ "holder": holder, "ttl_ms": ttl_ms, "wait_ms": 2000 });
+        wait::until_some(holder, || {
+            let (status, lease) = status_and_json(http::post(at, &path, &body.to_string()));
+            (status == 200).then_some(lease)
+        })
+    };
+
+    acquire(other_member, "predecessor", 1500);
+    let lease = acquire(member, "candidate", 6000);
+    acquire(other_member, "rival", 6000);
+
+    let deadline = Duration::from_nanos(lease["deadline_boottime_ns"].as_u64().unwrap());
+    assert!(Boottime::now() >= Boottime(deadline), "{lease}");
 }
 
 /// The first release has no recovery.

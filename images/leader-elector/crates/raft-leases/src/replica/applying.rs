@@ -56,7 +56,6 @@ impl Replica {
         let proposals = wire::decode_proposals(&entry.data)
             .unwrap_or_else(|error| unreadable(entry.index, error));
         for proposal in proposals {
-            let first_change = results.changes.len();
             let outcome =
                 self.state
                     .table
@@ -67,11 +66,6 @@ impl Replica {
                 Outcome::Holds(lease) => self.lease_clock.renew(lease.session, now),
                 Outcome::Queued(session) => self.lease_clock.renew(*session, now),
                 _ => {}
-            }
-            for Change { lease, .. } in &results.changes[first_change..] {
-                if let Some(lease) = lease {
-                    self.lease_clock.renew(lease.session, now);
-                }
             }
             let request = proposal.request;
             if let Some(outcome) = self.requests.complete(proposal.origin, request, outcome) {

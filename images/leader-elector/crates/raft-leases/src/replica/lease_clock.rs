@@ -3,6 +3,9 @@
 //! These times are not replicated. Every member counts from the moment at which it applies a
 //! renewal. The holder has sent the renewal before that, so its own deadline is always earlier.
 //! Since all members count, a new leader of the group does not start over.
+//!
+//! A grant to a waiting candidate is not a renewal, because that candidate may be dead. Its lease
+//! counts from its last renewal in the queue, as the deadline that it is told does.
 
 use std::collections::HashMap;
 use std::time::Duration;

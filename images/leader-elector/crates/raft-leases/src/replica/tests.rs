@@ -238,6 +238,24 @@ fn a_group_founds_itself_grants_and_expires() {
 }
 
 #[test]
+fn a_lease_from_the_queue_lasts_one_ttl_from_the_last_renewal_of_its_candidate() {
+    let mut world = World::new(3);
+    let holder = |world: &World| {
+        let lease = world.replicas[&world.leader()].table().lease("e");
+        lease.map(|lease| lease.session)
+    };
+    world.execute(MemberId(1), acquire(10, false));
+    world.execute(MemberId(2), acquire(11, true));
+    world.pass(Duration::from_secs(1));
+    world.execute(MemberId(2), renew(11, FencingToken::UNSET));
+
+    world.pass(Duration::from_millis(1_975));
+    assert_eq!(holder(&world), Some(Session(11)));
+    world.pass(Duration::from_millis(50));
+    assert_eq!(holder(&world), None);
+}
+
+#[test]
 fn an_idle_group_wakes_only_for_heartbeats_and_misses_no_deadline() {
     let mut world = World::new(3);
     let leader = world.leader();
