@@ -400,6 +400,26 @@ fn an_etcd_with_authentication_needs_user_and_password() {
 }
 
 #[tokio::test]
+async fn no_request_fails_when_authentication_is_disabled_and_enabled_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = Server::start().await;
+    let config = require_authentication(&server, &directory);
+    let user = Store::sidecar(&config, "c");
+    let lease = take(&user, lease_request("e", "c", 1)).await.unwrap();
+
+    for (action, session) in [("disable", 2), ("enable", 3)] {
+        let endpoint = server.url();
+        let flags = ["--endpoints", &endpoint, "--user=root:secret"];
+        let mut etcdctl = testing::needs::command("etcdctl");
+        testing::python::checked(etcdctl.args(flags).args(["auth", action])).unwrap();
+
+        renew(&user, "e", &lease).await.unwrap();
+        let request = lease_request(action, "c", session);
+        take(&user, request).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_login_that_has_expired_is_repeated() {
     let directory = tempfile::tempdir().unwrap();
     let key = directory.path().join("key");

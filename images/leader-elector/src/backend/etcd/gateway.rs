@@ -37,6 +37,8 @@ const UNAVAILABLE: u32 = 14;
 const UNAUTHENTICATED: u32 = 16;
 /// Part of the message with which etcd refuses writes while it is out of space.
 const NO_SPACE: &str = "database space exceeded";
+/// Part of the message with which etcd refuses a login while its authentication is disabled.
+const AUTHENTICATION_DISABLED: &str = "authentication is not enabled";
 /// Maximum length of an unexpected response in an error message.
 const TEXT_CHARS_MAX: usize = 200;
 /// Shortest pause between two reads of the certificates while connections fail.
@@ -181,6 +183,7 @@ impl Gateway {
         body: &Value,
         until: Instant,
     ) -> Result<Vec<u8>, Error> {
+        let sent_token = self.token.lock().clone();
         let result = self.exchange(endpoint, path, body, until).await;
         let Some((user, password_file)) = &self.config.login else {
             return result;
@@ -188,6 +191,11 @@ impl Gateway {
         if !matches!(result, Err(Error::Unauthenticated(_))) {
             return result;
         }
+
+        // The rejected token is forgotten even if the login fails. A newer one, from a concurrent login, is kept.
+        self.token
+            .lock()
+            .take_if(|token| sent_token.as_ref() == Some(token));
 
         // The file is read again for each login.
         let password = Secret::read(password_file).map_err(|error| {
@@ -197,8 +205,12 @@ impl Gateway {
             ))
         })?;
         let credentials = json!({ "name": user, "password": password.expose() });
-        let bytes = self.exchange(endpoint, LOGIN, &credentials, until).await?;
-        *self.token.lock() = Some(read::<AuthResponse>(&bytes)?.token);
+        match self.exchange(endpoint, LOGIN, &credentials, until).await {
+            Ok(bytes) => *self.token.lock() = Some(read::<AuthResponse>(&bytes)?.token),
+            // The request needs no token then.
+            Err(Error::Refused(message)) if message.contains(AUTHENTICATION_DISABLED) => {}
+            Err(error) => return Err(error),
+        }
         self.exchange(endpoint, path, body, until).await
     }
 
