@@ -5,6 +5,7 @@
 //! application leads.
 
 pub mod admin;
+mod authentication;
 mod batch;
 mod body;
 mod call;
@@ -30,18 +31,20 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
+use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioTimer;
 use hyper_util::service::TowerToHyperService;
-use management::{Listener, Secret, Slot, WatchedFile, bearer, refuse_browsers, serve_requests};
+use management::facts::Facts;
+use management::{Listener, Secret, Slot, WatchedFile, refuse_browsers, serve_requests};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use self::authentication::TokenChecks;
 use self::call::Call;
 use self::misuse::Misuse;
 use self::problem::Problem;
@@ -106,6 +109,7 @@ pub struct Api {
     config: ApiConfig,
     counters: Counters,
     misuse: Arc<Misuse>,
+    token_checks: TokenChecks,
     watchers: Arc<Semaphore>,
 }
 
@@ -136,6 +140,7 @@ impl Api {
             config,
             counters: Counters::default(),
             misuse: Arc::new(Misuse::new()),
+            token_checks: TokenChecks::default(),
             watchers,
         })
     }
@@ -150,6 +155,11 @@ impl Api {
     #[must_use]
     pub fn watchers(&self) -> usize {
         self.config.watchers_max - self.watchers.available_permits()
+    }
+
+    /// Adds a finding if requests were recently rejected for their token.
+    pub(crate) fn report_rejected_tokens(&self, facts: &mut Facts) {
+        self.token_checks.report(facts);
     }
 
     /// Serves the API. Never returns.
@@ -191,9 +201,8 @@ impl Api {
             .map_err(|(status, message)| Problem::new(status, "forbidden", message))?;
         if let Some(token) = &self.config.token
             && access == Access::Token
-            && !has_token(&parts.headers, token)
         {
-            return Err(Problem::unauthorized());
+            self.token_checks.check(&parts.headers, token)?;
         }
         Ok(call)
     }
@@ -233,12 +242,6 @@ async fn serve_connection(router: Router, stream: TcpStream, slot: Slot) {
         .max_buf_size(HEADER_BYTES_MAX)
         .half_close(false);
     serve_requests(&http, stream, &slot, service, None).await;
-}
-
-/// Whether the request has the token that is in the file at the moment.
-fn has_token(headers: &HeaderMap, file: &WatchedFile<Secret>) -> bool {
-    let given = bearer(headers).unwrap_or_default();
-    file.current().is_some_and(|token| token.matches(given))
 }
 
 /// Parses bytes as the body of every call, for fuzzing.

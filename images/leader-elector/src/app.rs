@@ -183,12 +183,11 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     handle.set_metrics(move |families| metrics::read(&parts, families));
     handle.set_charts(CHARTS);
     handle.set_error_charts(ERROR_CHARTS);
-    status::add_to(&handle, Arc::clone(&agent));
+    status::add_to(&handle, Arc::clone(&agent), Arc::clone(&api));
     if let BackendConfig::Raft(raft) = &config.backend
-        && let Some(dir) = &raft.data_dir
+        && let Some(group) = group
     {
-        handle.add_data_dir("the Raft state", dir);
-        status::watch_disk(&handle, dir.clone());
+        group.add_status(&handle, raft);
     }
     handle.without_saved_state(WHY_NO_SAVED_STATE);
     let backend_of_check = Arc::clone(&backend);

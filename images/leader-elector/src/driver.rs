@@ -9,6 +9,7 @@ mod pods;
 mod responses;
 mod shared;
 mod silence;
+mod slow_syncs;
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;

@@ -13,8 +13,9 @@ use crate::backend::Lease;
 
 /// Maximum number of leases whose end is remembered.
 const ENDED_MAX: usize = 1024;
-const LOSS_REMEDY: &str = "check whether the leader was killed, or whether it, this sidecar or the backend \
-                           stalled; a longer --ttl outlasts longer stalls";
+const LOSS_REMEDY: &str = "fix the cause that another finding names, if any; otherwise check whether the leader \
+                           was killed, or whether it, this sidecar or the backend stalled; a longer --ttl \
+                           outlasts longer stalls";
 const CRASH_REMEDY: &str = "read the command's last output in the log of that container";
 
 /// The metadata that `exec` attaches to its lease.

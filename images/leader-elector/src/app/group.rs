@@ -11,6 +11,7 @@ use raft_leases::store::{DiskStore, MemoryStore, Store};
 use raft_leases::wire::Frame;
 use tracing::{info, warn};
 
+use super::status;
 use super::work::Member;
 use crate::backend::raft::Raft;
 use crate::config::{Config, PeerAuth, RaftConfig};
@@ -125,6 +126,18 @@ impl Group {
             shared: Arc::clone(&self.shared),
             counters: self.transport.counters(),
             listen: self.transport.addr().to_string(),
+        }
+    }
+
+    /// Adds the findings about the disk and the peer list of this member to the status.
+    pub(super) fn add_status(&self, handle: &Handle, raft: &RaftConfig) {
+        if let Some(dir) = &raft.data_dir {
+            handle.add_data_dir("the Raft state", dir);
+            status::watch_disk(handle, dir.clone());
+            status::watch_syncs(handle, Arc::clone(&self.shared));
+        }
+        if raft.is_alone() {
+            status::watch_lone_seed(handle, Arc::clone(&self.shared));
         }
     }
 

@@ -9,7 +9,9 @@ use management::facts::{Facts, Level, Table, rough_duration};
 use raft_leases::Boottime;
 
 use crate::agent::{Agent, ExecMetadata};
+use crate::api::Api;
 use crate::backend::{MemberStatus, View};
+use crate::driver::Shared;
 
 const FULL_BELOW: Threshold = Threshold {
     bytes: 16 * 1024 * 1024,
@@ -17,8 +19,9 @@ const FULL_BELOW: Threshold = Threshold {
 };
 
 /// Adds the local state of this sidecar to the status. No request goes to another member, etcd or Kubernetes.
-pub(super) fn add_to(handle: &Handle, agent: Arc<Agent>) {
+pub(super) fn add_to(handle: &Handle, agent: Arc<Agent>, api: Arc<Api>) {
     handle.set_remedy("quorum", backend_remedy(agent.backend().name()));
+    handle.add_status(move |facts| api.report_rejected_tokens(facts));
     handle.add_status(move |facts| describe(&agent, facts));
 }
 
@@ -30,6 +33,39 @@ pub(super) fn watch_disk(handle: &Handle, dir: PathBuf) {
             let cause = format!("the disk of {} is full", dir.display());
             let remedy = "free or enlarge the volume; this member exits whenever a write fails";
             facts.report(Level::Warning, "disk", &cause, remedy);
+        }
+    });
+}
+
+/// Warns while syncs of the Raft state are slow, because every renewal waits for one.
+pub(super) fn watch_syncs(handle: &Handle, shared: Arc<Shared>) {
+    handle.add_status(move |facts| {
+        let Some(syncs) = shared.slow_syncs(Boottime::now()) else {
+            return;
+        };
+        let cause = format!(
+            "{} of the recent writes to the data directory took long, up to {} ms",
+            syncs.count,
+            syncs.longest.as_millis()
+        );
+        let remedy = "move --data-dir to a faster or less busy disk, because every renewal waits for a sync; \
+                      until then, a longer --ttl keeps the leader";
+        let level = Level::Warning.when(syncs.is_repeated());
+        facts.report(level, "slow syncs", &cause, remedy);
+    });
+}
+
+/// For a member whose peer list names only itself: warns once there are other members, because it would not wait for
+/// them after losing its disk.
+pub(super) fn watch_lone_seed(handle: &Handle, shared: Arc<Shared>) {
+    handle.add_status(move |facts| {
+        let members = shared.status().members;
+        let has_others = members.values().any(|it| it.name != *shared.name());
+        if has_others || shared.has_conflict(Boottime::now()) {
+            let cause = "--peers lists only this member, although there are others; with an empty data \
+                         directory, it bootstraps a second group";
+            let remedy = "restart this member with all members in --peers, or remove the others";
+            facts.report(Level::Warning, "peer list", cause, remedy);
         }
     });
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use management::NamedMutex;
+use management::facts::event_lifetime;
 use parking_lot::Mutex;
 use raft_leases::bootstrap::{Fenced, Group, WaitReason};
 use raft_leases::election::{Change, ELECTIONS_MAX, Table};
@@ -15,6 +16,7 @@ use raft_leases::{AtomicBoottime, Boottime, FencingToken, MemberId};
 use tokio::sync::watch;
 
 use super::KnownPeers;
+use super::slow_syncs::SlowSyncs;
 use crate::view::View;
 
 /// Maximum number of elections in this copy, in addition to those that are held or watched. The
@@ -68,6 +70,7 @@ pub struct Shared {
     saves: AtomicU64,
     /// Total time of all writes to the store.
     saves_nanos: AtomicU64,
+    slow_syncs: Mutex<SlowSyncs>,
 }
 
 /// An election, as this member has applied it.
@@ -197,6 +200,11 @@ impl Shared {
         )
     }
 
+    /// The recent slow writes to the store, if there are any.
+    pub(crate) fn slow_syncs(&self, now: Boottime) -> Option<SlowSyncs> {
+        self.slow_syncs.lock().current(now)
+    }
+
     /// An election, as this member has applied it.
     #[must_use]
     pub fn view(&self, election: &str) -> View {
@@ -299,6 +307,7 @@ impl Shared {
             version_offset: AtomicU64::new(0),
             saves: AtomicU64::new(0),
             saves_nanos: AtomicU64::new(0),
+            slow_syncs: Mutex::default(),
         }
     }
 
@@ -378,6 +387,9 @@ impl Shared {
         self.saves.fetch_add(1, Ordering::Relaxed);
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         self.saves_nanos.fetch_add(nanos, Ordering::Relaxed);
+        self.slow_syncs
+            .lock()
+            .note(Boottime::now(), duration, event_lifetime());
     }
 
     /// Stores changed leases, and notifies the clients that watch them.

@@ -8,6 +8,7 @@ use raft_leases::bootstrap::{Fenced, GroupId};
 use raft_leases::{Boottime, MemberId};
 
 use super::Shared;
+use super::slow_syncs::SlowSyncs;
 
 /// Members that reach each other elect a leader within this time.
 const ELECTION_TIME_MAX: Duration = Duration::from_secs(10);
@@ -30,6 +31,10 @@ impl Shared {
             return format!(
                 "only {reached} of {voters} voters are reachable, and a quorum needs more than half"
             );
+        }
+        if self.slow_syncs(now).is_some_and(SlowSyncs::is_repeated) {
+            return "this member hears from no Raft leader in time, and its disk syncs are slow"
+                .to_owned();
         }
         if now.since(self.contact().max(self.known_since())) < ELECTION_TIME_MAX {
             return "the members are electing a Raft leader, which usually takes less \

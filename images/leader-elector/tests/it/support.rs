@@ -191,3 +191,11 @@ pub(crate) async fn wait_until(what: &str, mut holds: impl AsyncFnMut() -> bool)
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
+
+/// The finding of this name in the status of a sidecar, if it has one.
+pub(crate) fn finding(sidecar: &testing::Child, name: &str) -> Option<Value> {
+    let response = testing::http::get(sidecar.address("admin"), "/mgmt/v1/status");
+    let status = response.unwrap().json();
+    let mut findings = status["service"]["findings"].as_array().unwrap().iter();
+    findings.find(|it| it["name"] == name).cloned()
+}
