@@ -7,17 +7,21 @@ mod project;
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
+use std::sync::mpsc;
 
-use testing::wait::until;
+use serde_json::{Map, Value};
+use testing::server::Server;
+use testing::wait::{until, until_some};
 use testing::{Child, Signal, child, free_address};
 
 use self::postgres::Postgres;
-use self::project::{Client, Event, Project, printed};
+use self::project::{API_TOKEN, Client, Event, Project, printed};
 use crate::support::BINARY;
 
 #[test]
 fn python() {
     check(&Client::Python);
+    only_session_and_token_are_sent(&Client::Python);
 }
 
 #[test]
@@ -30,11 +34,13 @@ fn four_gunicorn_workers() {
 #[test]
 fn java() {
     check(&Client::Java);
+    only_session_and_token_are_sent(&Client::Java);
 }
 
 #[test]
 fn javascript() {
     check(&Client::JavaScript);
+    only_session_and_token_are_sent(&Client::JavaScript);
 }
 
 #[test]
@@ -60,17 +66,18 @@ fn a_leader_that_pauses_in_its_transaction_neither_commits_nor_blocks_the_next()
 }
 
 fn check(client: &Client) {
-    only_the_leader_resigns_at_exit(client);
+    only_the_leader_resigns_at_exit_with_a_new_api_token(client);
     no_stale_write_is_accepted(client);
 }
 
-/// The lease lasts an hour, so only a resignation can end it.
-fn only_the_leader_resigns_at_exit(client: &Client) {
+/// The lease lasts an hour, so only a resignation can end it. That and the successor's first renewal need the new token.
+fn only_the_leader_resigns_at_exit_with_a_new_api_token(client: &Client) {
     let project = Project::new();
     let address = free_address();
     let _sidecar = start_sidecar(&project, address, &["--backend=single", "--ttl=1h"]);
-    let _applications = project.start(client, &[address], &[]);
+    let _applications = project.start(client, &[address], &[project.token_variable()]);
     let leader = project.await_nth("started", 0);
+    std::fs::write(project.path("token"), "the-next-token-of-this-test\r\n").unwrap();
 
     let processes = project.events("running");
     let follower = processes.iter().find(|it| it.pid != leader.pid).unwrap();
@@ -85,6 +92,29 @@ fn only_the_leader_resigns_at_exit(client: &Client) {
     leader.await_exit();
 }
 
+/// Older sidecars reject a body with further members. The API's token comes from a variable here.
+fn only_session_and_token_are_sent(client: &Client) {
+    let project = Project::new();
+    let address = free_address();
+    let _sidecar = start_sidecar(&project, address, &["--backend=single", "--ttl=1h"]);
+    let (sender, requests) = mpsc::channel();
+    let recorder = Server::streaming(move |request, stream| {
+        let _ = sender.send(request.clone());
+        request.forward(address, stream)?;
+        stream.shutdown(std::net::Shutdown::Both)
+    });
+
+    let variables = [("ELECTOR_TOKEN", API_TOKEN.to_owned())];
+    let _applications = project.start(client, &[recorder.address], &variables);
+    project.await_nth("started", 0).signal(Signal::SIGTERM);
+
+    for path in ["/renewLeadership", "/resign"] {
+        let request = until_some(path, || requests.try_iter().find(|it| it.path == path));
+        let body: Map<String, Value> = serde_json::from_slice(&request.body).unwrap();
+        assert_eq!(body.keys().collect::<Vec<_>>(), ["session", "token"]);
+    }
+}
+
 /// Each fault happens while a write is on its way, which arrives after a write of the next leader.
 fn no_stale_write_is_accepted(client: &Client) {
     let postgres = Postgres::start();
@@ -92,7 +122,9 @@ fn no_stale_write_is_accepted(client: &Client) {
     let addresses = std::array::from_fn(|_| free_address());
     let peers = std::array::from_fn(|_| free_address());
     let mut sidecars = start_group(&project, addresses, peers);
-    let _applications = project.start(client, &addresses, &postgres.variables);
+    let mut variables = postgres.variables.to_vec();
+    variables.push(project.token_variable());
+    let _applications = project.start(client, &addresses, &variables);
     postgres.await_token_above(0);
 
     println!("pausing the leader");

@@ -1,5 +1,6 @@
 //! `leader-elector exec` and `install` with one real sidecar.
 
+mod celery;
 mod faults;
 mod network;
 mod probe;

@@ -3,7 +3,6 @@
 import fcntl
 import os
 import sys
-from pathlib import Path
 
 from journal import SHARED, record, repeat, stopping
 
@@ -33,7 +32,7 @@ if "singleton" in sys.argv:
     started_leading(int(os.environ["LEADER_TOKEN"]))
     repeat(lambda _: token)
 else:
-    os.environ.update(ELECTOR_ADDRESS="elector:4040", ELECTOR_TOKEN=Path("/api/token").read_text().strip())
+    os.environ.update(ELECTOR_ADDRESS="elector:4040", ELECTOR_TOKEN_FILE="/api/token")
     sys.path.append(str(SHARED))
     from candidate import Candidate
 

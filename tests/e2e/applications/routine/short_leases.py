@@ -3,11 +3,10 @@
 import itertools
 import os
 import sys
-from pathlib import Path
 
 from journal import setting, stopping
 
-os.environ.update(ELECTOR_ADDRESS="elector:4040", ELECTOR_TOKEN=Path("/api/token").read_text().strip())
+os.environ.update(ELECTOR_ADDRESS="elector:4040", ELECTOR_TOKEN_FILE="/api/token")
 sys.path.append("/shared")
 from candidate import post  # noqa: E402
 

@@ -11,7 +11,7 @@ use testing::python::checked;
 use testing::wait::{until, until_some};
 use testing::{Child, Signal, child, needs, readme};
 
-const API_TOKEN: &str = "only-known-to-this-test";
+pub(super) const API_TOKEN: &str = "only-known-to-this-test\n";
 const PROCESSES: usize = 4;
 
 pub(super) enum Client {
@@ -69,6 +69,12 @@ impl Project {
         self.0.path().join(name)
     }
 
+    /// The variable with which a client finds the file of the API's token.
+    pub(super) fn token_variable(&self) -> (&'static str, String) {
+        let path = self.path("token").display().to_string();
+        ("ELECTOR_TOKEN_FILE", path)
+    }
+
     /// Starts four candidates, spread over the sidecars. gunicorn's workers share the first one.
     pub(super) fn start(
         &self,
@@ -114,8 +120,7 @@ impl Project {
             command
                 .current_dir(&self.0)
                 .envs(variables.iter().cloned())
-                .env("ELECTOR_ADDRESS", sidecar.to_string())
-                .env("ELECTOR_TOKEN", API_TOKEN);
+                .env("ELECTOR_ADDRESS", sidecar.to_string());
             children.push(Child::start(command));
         }
         until("all candidates run", || {

@@ -248,7 +248,7 @@ fn full_disk() -> Result<()> {
 #[test]
 fn new_secret() -> Result<()> {
     cell(
-        "a member or application with another secret is rejected, with a finding",
+        "a member with another secret is rejected, with a finding; applications read a new token",
         |it| {
             prepare(it)?;
             let journal = start(it)?;
@@ -264,15 +264,11 @@ fn new_secret() -> Result<()> {
             let project = leader(it)?;
             journal.expect_no_failure()?;
 
+            // The successor has been running since before the rotation, and must renew with the new token.
             it.reader.save("api/token", "the-new-token-of-the-api\n")?;
-            journal.wait_for_failure("lost the lease")?;
-            it.status(&elector(project)).shows("no leader...token")?;
-            it.run(&format!("docker restart {early}-app-1"))?;
-            ensure!(
-                leader(it)? == early,
-                "an application leads with the old token"
-            );
-            Ok(())
+            it.run(&format!("docker stop {project}-app-1"))?;
+            ensure!(leader(it)? != project, "a stopped application leads");
+            journal.expect_no_failure()
         },
     )
 }
