@@ -15,6 +15,7 @@ mod coalesce;
 mod connection;
 mod control;
 mod dial;
+mod expiry;
 mod linger;
 mod listener;
 mod opening;
@@ -40,6 +41,7 @@ use coalesce::Coalescer;
 use connection::Connections;
 pub(crate) use control::{Command, Handle};
 use dial::{Dial, LoopWaker};
+use expiry::Expiry;
 use linger::Lingering;
 pub(crate) use listener::{AddressUse, Listener, bind};
 use opening::Opening;
@@ -95,6 +97,7 @@ pub(crate) struct Worker {
     clock: Instant,
     /// The time at the start of the turn, counted from `clock`.
     now: MonotonicUs,
+    expiry: Expiry,
     /// When to update the gauges next.
     gauges_due: MonotonicUs,
     /// Whether there was traffic since the gauges were updated.
@@ -165,6 +168,7 @@ impl Worker {
             spare_upstreams: Vec::new(),
             clock,
             now: MonotonicUs::ZERO,
+            expiry: Expiry::new(),
             gauges_due: MonotonicUs::ZERO,
             gauges_are_old: false,
             idle_check: MonotonicUs::ZERO,
@@ -224,7 +228,7 @@ impl Worker {
         if !self.unread_clients.is_empty() || !self.unread_upstreams.is_empty() {
             return Duration::ZERO;
         }
-        let mut next = self.core.next_deadline();
+        let mut next = self.expiry.next_check(self.core.next_deadline());
         if self.is_shutting_down() {
             next = next.min(self.now + IDLE_CHECK_INTERVAL);
         }
@@ -272,8 +276,8 @@ impl Worker {
         }
 
         self.retry_listeners();
-        if self.now >= self.core.next_deadline() {
-            self.core.expire();
+        if let Some(cutoff) = self.expiry.advance(self.now, self.core.next_deadline()) {
+            self.core.expire_due_by(cutoff);
         }
         if self.is_shutting_down() {
             self.close_idle_clients();

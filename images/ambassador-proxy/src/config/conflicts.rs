@@ -34,6 +34,7 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
         ("resp3", pool.resp3),
         ("cluster", pool.cluster),
         ("passthrough", pool.passthrough),
+        ("drop_abandoned_requests", pool.drop_abandoned_requests),
         ("sentinel", pool.sentinel.is_some()),
         ("sentinel_shards", true),
         ("client_password_file", true),

@@ -123,6 +123,8 @@ pool_keys! {
     /// If a request meets a lost server or `CLUSTERDOWN`, disconnect its client instead of returning an error, unless
     /// that client also uses another shard. Meant for the pool of a job queue.
     disconnect_on_server_loss: Flag => disconnect_on_server_loss,
+    /// Drop the requests that `ctl pause` holds if their Redis client disconnects or half-closes.
+    drop_abandoned_requests: Flag => drop_abandoned_requests,
     /// Treat `servers` as seed nodes of a Redis Cluster.
     cluster: Flag => cluster,
     /// Treat `servers` as Sentinels, and follow the primary with this name.

@@ -21,6 +21,7 @@ mod ejection;
 mod failing;
 mod failover;
 mod fault;
+mod freeze;
 mod keys;
 mod limits;
 mod login;

@@ -183,3 +183,44 @@ fn resume_says_when_the_pause_had_expired() {
     assert_eq!(late.stdout, "running\n");
     assert!(late.stderr.contains("had expired"), "{}", late.stderr);
 }
+
+#[test]
+fn with_the_key_a_client_that_has_left_has_no_request_executed() {
+    for extra_key in ["", "passthrough: true, "] {
+        let redis = Server::redis(&[]);
+        let port = free_port();
+        let config = format!(
+            "db: {{listen: '127.0.0.1:{port}', redis: true, drop_abandoned_requests: true, {extra_key}\
+             servers: ['127.0.0.1:{}:1']}}",
+            redis.port
+        );
+        let proxy = Proxy::start(&config, &[]);
+        let mut clients: [Client; 3] = std::array::from_fn(|_| Client::connect(port));
+        for client in &mut clients {
+            assert_eq!(client.query(&["EXISTS", "k"]), ":0\r\n");
+        }
+        assert_eq!(proxy.ctl("pause --for 10m").code, Some(0));
+        // A reload returns when each worker has handled it, and so the pause before it.
+        assert_eq!(proxy.ctl("reload").code, Some(0));
+
+        let [mut small, mut large, mut patient] = clients;
+        small.send(&request(&["INCR", "k"]));
+        patient.send(&request(&["INCR", "k"]));
+        // The buffers of the kernel cannot hold this request.
+        large
+            .stream
+            .set_write_timeout(Some(support::WAIT_MAX))
+            .unwrap();
+        large.send(&request(&["SET", "large", &"v".repeat(16 << 20)]));
+        drop(small);
+        drop(large);
+        wait_until("both requests are dropped", || {
+            proxy.metric("ambassador_proxy_abandoned_requests_total") == 2.0
+        });
+
+        assert_eq!(proxy.ctl("resume").code, Some(0));
+        assert_eq!(patient.resp().unwrap(), b":1\r\n");
+        assert_eq!(patient.query(&["GET", "k"]), "$1\r\n1\r\n");
+        assert_eq!(redis.client().query(&["DBSIZE"]), ":1\r\n");
+    }
+}

@@ -53,7 +53,7 @@ spec:
 {{- end }}
 
 {{- define "container-patterns.keys.ambassador-proxy" }}
-auto_eject_hosts backlog client_connections client_password_file cluster compat disconnect_on_server_loss distribution eject_mode flush_all hash hash_tag key_bytes keyspace_commands listen miss_on_read_error own_connections passthrough preconnect read_from_replicas redis redis_auth redis_db redis_user request_max resp3 reuseport sentinel sentinel_password_file sentinel_shards sentinel_user server_connections server_failure_limit server_password_file server_retry_timeout server_user servers split_transactions tcpkeepalive timeout tls
+auto_eject_hosts backlog client_connections client_password_file cluster compat disconnect_on_server_loss distribution drop_abandoned_requests eject_mode flush_all hash hash_tag key_bytes keyspace_commands listen miss_on_read_error own_connections passthrough preconnect read_from_replicas redis redis_auth redis_db redis_user request_max resp3 reuseport sentinel sentinel_password_file sentinel_shards sentinel_user server_connections server_failure_limit server_password_file server_retry_timeout server_user servers split_transactions tcpkeepalive timeout tls
 {{- end }}
 
 {{- define "container-patterns.components.container-init" }}

@@ -172,6 +172,8 @@ pub struct PoolConfig {
     pub passthrough: bool,
     /// Whether a request that meets a lost server or `CLUSTERDOWN` closes its client's connection.
     pub disconnect_on_server_loss: bool,
+    /// Whether the requests that a pause holds are dropped if their client closes its sending side.
+    pub drop_abandoned_requests: bool,
     /// Whether the servers are nodes of a Redis Cluster. The caller queries the cluster for its primaries, and then
     /// gives the core a configuration with these as `servers`.
     pub cluster: bool,
@@ -317,6 +319,7 @@ impl Default for PoolConfig {
             keyspace_commands: false,
             passthrough: false,
             disconnect_on_server_loss: false,
+            drop_abandoned_requests: false,
             cluster: false,
             slots: Vec::new(),
             sentinel: None,

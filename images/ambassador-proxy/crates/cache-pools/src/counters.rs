@@ -147,6 +147,8 @@ counters! {
         turns "counter" "turns_total" "Event loop iterations of all workers",
         bytes_held "gauge" "held_bytes" "Bytes buffered for requests and replies",
         redirects "counter" "redirects_total" "Requests resent after MOVED, ASK or TRYAGAIN",
+        abandoned_requests "counter" "abandoned_requests_total"
+            "Requests dropped because their client left during a pause",
     }
 }
 

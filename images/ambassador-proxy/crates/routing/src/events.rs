@@ -9,6 +9,7 @@
 //! All of this serves one guarantee: a client gets exactly one reply for each request, in the order of
 //! its requests, and never a byte of another client's reply.
 
+mod abandoned;
 mod clients;
 mod dedicated;
 mod handshake;
@@ -165,17 +166,21 @@ impl Core {
 
     /// Handles all timeouts that are due.
     pub fn expire(&mut self) {
-        let now = self.upstreams.now;
-        if now >= self.upstreams.next_deadline {
-            self.expire_requests();
+        self.expire_due_by(self.upstreams.now);
+    }
+
+    /// Handles the timeouts that were due at `cutoff`. The worker has read what had arrived by then.
+    pub fn expire_due_by(&mut self, cutoff: MonotonicUs) {
+        if cutoff >= self.upstreams.next_deadline {
+            self.expire_requests(cutoff);
         }
-        if now >= self.next_retry {
+        if cutoff >= self.next_retry {
             self.follow_redirects();
         }
-        if now >= self.slow_client_check {
-            self.disconnect_slow_clients(now);
+        if cutoff >= self.slow_client_check {
+            self.disconnect_slow_clients(cutoff);
         }
-        if now >= self.writer_check {
+        if cutoff >= self.writer_check {
             self.check_writers();
         }
     }

@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::state::fragments::{Merge, MergedReply};
 use crate::state::request::{ExpectedReply, Sender, WHOLE};
 use crate::state::split::{QueuedFragment, SplitPlan, Target};
-use crate::table::ServerIndex;
+use crate::table::{ServerIndex, UpstreamIndex};
 
 /// Notes that the pool of a client has rejected a request that `remedy` would allow.
 #[cold]
@@ -62,6 +62,18 @@ pub(crate) fn forward_to(
         });
     if let Err(failure) = sent {
         fail(client, upstreams, seq, failure);
+    }
+}
+
+/// Counts a request with `noreply` as failed if it could not be queued, or later if its connection fails.
+pub(crate) fn track_noreply(
+    client: &Client,
+    upstreams: &mut Upstreams,
+    sent: Result<UpstreamIndex, Failure>,
+) {
+    match sent {
+        Ok(upstream) => upstreams.connections[upstream].noreply_requests += 1,
+        Err(_) => upstreams.pool_stats(client.pool).forward_error.add(1),
     }
 }
 
@@ -182,7 +194,11 @@ pub(crate) fn send_merged(
                 out.extend_from_slice(frame)
             })
         });
-        if let (Err(failure), Some(expected)) = (sent, expected) {
+        let Some(expected) = expected else {
+            track_noreply(client, upstreams, sent);
+            continue;
+        };
+        if let Err(failure) = sent {
             fail_fragment(client, upstreams, expected, failure);
         }
     }

@@ -16,7 +16,7 @@ use crate::connection::upstreams::Upstreams;
 use crate::ejection::Version;
 use crate::forward::{
     close_without_reply, fail, forward_to, note_rejection, refuse_bytes, send_fragments,
-    send_merged, send_to_all, sender,
+    send_merged, send_to_all, sender, track_noreply,
 };
 use crate::pool::PLACEHOLDER;
 use crate::state::fragments::{Merge, MergedReply};
@@ -229,7 +229,10 @@ fn forward(
             }
         })
     });
-    if let (Err(failure), Some(seq)) = (sent, seq) {
+    let Some(seq) = seq else {
+        return track_noreply(client, upstreams, sent);
+    };
+    if let Err(failure) = sent {
         fail(client, upstreams, seq, failure);
     }
 }

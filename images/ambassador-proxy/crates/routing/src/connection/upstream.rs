@@ -72,6 +72,9 @@ pub(crate) struct Upstream {
     /// The first error among the [`ReplyTarget::Unread`] replies to the present request, or the error with which the
     /// server has rejected the connection.
     pub(crate) unread_error: Option<Vec<u8>>,
+    /// Requests with `noreply` that were queued since the connection last had nothing to send or receive. If it fails
+    /// before it is in that state again, they may not have been executed.
+    pub(crate) noreply_requests: u64,
     /// How many bytes in `Upstreams::budget` belong to this connection.
     accounted_bytes: usize,
 }
@@ -110,6 +113,7 @@ impl Upstream {
             usage: Usage::new(),
             replay: ReplayBuffer::default(),
             unread_error: None,
+            noreply_requests: 0,
             accounted_bytes: 0,
         };
         if pool.protocol == Protocol::Redis {
@@ -198,12 +202,15 @@ impl Upstream {
         self.accounted_bytes
     }
 
+    /// Whether the connection has something to send, or waits for a reply.
+    #[inline]
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.out.is_empty() || !self.pending.is_empty()
+    }
+
     /// Whether the connection has nothing to send, waits for no reply, and is not used by a single
     /// client.
     pub(crate) fn is_idle(&self) -> bool {
-        self.pending.is_empty()
-            && self.out.is_empty()
-            && self.usage.streaming_client().is_none()
-            && self.usage.owner().is_none()
+        !self.is_busy() && self.usage.streaming_client().is_none() && self.usage.owner().is_none()
     }
 }

@@ -193,6 +193,9 @@ impl Upstreams {
     ) {
         let now = self.now;
         let up = &mut self.connections[upstream];
+        if !up.is_busy() {
+            up.noreply_requests = 0;
+        }
         let previous_bytes = up.out.len();
         write(up.out.tail());
         let request_bytes = (up.out.len() - previous_bytes) as u64;

@@ -164,8 +164,11 @@ impl Core {
 
     /// Handles the end of the stream: the client will send nothing more, but may still read replies.
     pub fn client_eof(&mut self, index: ClientIndex) {
+        let is_abandoned = self.drops_if_abandoned(index);
         let client = &mut self.clients[index];
-        if let Some(backlog) = &mut client.backlog {
+        if let Some(backlog) = &mut client.backlog
+            && !is_abandoned
+        {
             backlog.has_eof = true;
             return;
         }
@@ -174,6 +177,9 @@ impl Core {
             pool.plan.counters.pool.client_eof.add(1);
         }
         client.flow.note_eof();
+        if is_abandoned {
+            return self.drop_abandoned_requests(index);
+        }
         if client.passthrough.is_some() {
             passthrough::finish(client, &mut self.upstreams);
         }
@@ -197,6 +203,9 @@ impl Core {
         }
         client.replies.end(CloseState::Now);
         list_for_flush(client, &mut self.clients_to_flush);
+        if self.drops_if_abandoned(index) {
+            self.drop_abandoned_requests(index);
+        }
     }
 
     /// The bytes to write to a client.

@@ -3,7 +3,7 @@
 //! A pause sets each client's limit for requests without a reply to 0. That limit is checked for every request
 //! anyway, so the code that handles requests needs no check for a pause. Held requests wait in the buffers of the
 //! kernel, and their timeout begins when they are sent to a server. A large request that is being passed on is
-//! read to its end.
+//! read to its end. [`super::abandoned`] handles the clients that leave meanwhile.
 
 use super::{Core, list_for_resume};
 
@@ -14,6 +14,7 @@ impl Core {
         for (_, client) in self.clients.iter_mut() {
             client.flow.set_proxy_paused(true);
         }
+        self.check_for_abandoned_requests();
     }
 
     /// Ends [`Core::hold_requests`], and lists the clients that wait in [`Core::take_clients_to_resume`].

@@ -34,6 +34,7 @@ impl Core {
 
     /// Whether the worker may read from a client whose input cannot be handled now.
     pub(super) fn reads_ahead(&mut self, index: ClientIndex) -> bool {
+        let watches_for_eof = self.drops_if_abandoned(index);
         let client = &mut self.clients[index];
         if client.flow.has_eof() || client.backlog.as_ref().is_some_and(|it| it.has_eof) {
             return false;
@@ -41,7 +42,8 @@ impl Core {
         if !client.flow.blocked_upstreams().is_empty() && client.passthrough.is_none() {
             self.slow_client_check = self.slow_client_check.min(self.upstreams.now + YIELD_AFTER);
         }
-        let is_allowed = client.backlog_bytes() < allowance(client.stalled_for(self.upstreams.now));
+        let is_allowed = watches_for_eof
+            || client.backlog_bytes() < allowance(client.stalled_for(self.upstreams.now));
         if is_allowed && has_memory(client, &mut self.upstreams.budget) {
             client.backlog.get_or_insert_default();
             client.flow.set_paused(true);

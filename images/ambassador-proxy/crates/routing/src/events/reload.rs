@@ -42,6 +42,7 @@ impl Core {
                 self.remove_pool(index);
             }
         }
+        self.check_for_abandoned_requests();
         indices
     }
 

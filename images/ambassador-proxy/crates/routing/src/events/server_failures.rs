@@ -94,7 +94,7 @@ impl Core {
 
         // Servers may close idle connections. Only nutcracker counts that as a failure.
         let was_up = up.link.state() == ConnectionState::Up;
-        let was_idle = was_up && up.pending.is_empty() && up.out.is_empty();
+        let was_idle = was_up && !up.is_busy();
         match (failure, &up.unread_error) {
             // A refused password is logged separately.
             (Failure::Handshake, _) => {}
@@ -155,6 +155,15 @@ impl Core {
         failure: Failure,
         consequence: &Consequence,
     ) {
+        let up = &self.upstreams.connections[upstream];
+        if up.is_busy() {
+            let dropped = up.noreply_requests;
+            self.upstreams
+                .pool_stats(up.pool)
+                .forward_error
+                .add(dropped);
+        }
+
         let up = &mut self.upstreams.connections[upstream];
         let streaming_client = up.usage.take_streaming_client();
         let pending_replies = up.pending.take_all();
@@ -234,17 +243,16 @@ impl Core {
         self.drop_pool_if_unused(up.pool);
     }
 
-    /// Handles the timeouts of all connections that are due.
-    pub(super) fn expire_requests(&mut self) {
-        let now = self.upstreams.now;
+    /// Handles the timeouts of all connections that were due at `cutoff`.
+    pub(super) fn expire_requests(&mut self, cutoff: MonotonicUs) {
         let mut due = Vec::new();
         for (index, up) in self.upstreams.connections.iter() {
-            if !up.link.is_closed() && up.next_deadline() <= now {
+            if !up.link.is_closed() && up.next_deadline() <= cutoff {
                 due.push(index);
             }
         }
         for upstream in due {
-            self.expire_upstream(upstream, now);
+            self.expire_upstream(upstream, cutoff);
         }
         self.upstreams.refresh_deadline();
     }

@@ -25,6 +25,7 @@ fn scenarios() {
         include_str!("testdata/pipelines.txt"),
         include_str!("testdata/shards.txt"),
         include_str!("testdata/misses.txt"),
+        include_str!("testdata/abandoned.txt"),
     );
     let mut broken = Vec::new();
     for scenario in text.split("=== ").skip(1) {

@@ -13,9 +13,9 @@
 //! - `c1 takes N` (it reads so many bytes), `c1 unread N` (the proxy has left so many of its bytes in the socket);
 //! - `a holds` (connections are not accepted until `a up`), `a refuses`, `a accepts`, `a closes`, `a resets`, `a moves`
 //!   (to another address), `a stops reading`, `a reads`, `a ejected`, `a live`, `a restored`;
-//! - `pause`, `drain MS` (a shutdown disconnects clients that were idle for so long);
+//! - `pause`, `resume`, `drain MS` (a shutdown disconnects clients that were idle for so long);
 //! - `shutdown MS`: a shutdown that began so long ago disconnects busy clients;
-//! - `wait MS`, `connections N`, `clients N`, `bytes N`, `strays N`;
+//! - `wait MS`, `connections N`, `clients N`, `bytes N`, `strays N`, `abandoned N`, `failures N`;
 //! - `timed N MS`: the latency histogram has so many requests, with this sum.
 //!
 //! In a text, `~` is CR LF, `[A B]` is a Redis request, `@a1` is a key that server a has, `<x*9>` is nine times `x`,
@@ -135,6 +135,7 @@ impl Harness {
             "pool" | "reload" => self.configure(what),
             "wait" => self.wait(what.parse().unwrap()),
             "pause" => self.core.hold_requests(),
+            "resume" => self.core.release_requests(),
             "drain" => drop(
                 self.core
                     .close_idle(Duration::from_millis(what.parse::<u64>().unwrap())),
@@ -158,6 +159,15 @@ impl Harness {
             "strays" => {
                 let strays = self.stats.stray_replies.get();
                 return expect_that(strays == what.parse::<u64>().unwrap(), strays);
+            }
+            "abandoned" => {
+                let abandoned = self.stats.abandoned_requests.get();
+                return expect_that(abandoned == what.parse::<u64>().unwrap(), abandoned);
+            }
+            "failures" => {
+                let counters = &self.plan.as_ref().unwrap().counters;
+                let failures = counters.pool.forward_error.get();
+                return expect_that(failures == what.parse::<u64>().unwrap(), failures);
             }
             "timed" => {
                 let millis = self.latency.get_sample_sum() * 1e3;
