@@ -42,12 +42,15 @@ impl Pool {
         text
     }
 
+    fn config_with_timeout(&self, timeout: &str) -> String {
+        let config = self.config();
+        let line = config.lines().find(|it| it.starts_with("  timeout:"));
+        config.replace(line.unwrap(), &format!("  timeout: {timeout}"))
+    }
+
     /// Starts a proxy whose timeout a healthy server meets even on an overloaded machine.
     fn start_patient_proxy(&self) -> Proxy {
-        Proxy::start(
-            &self.config().replace("timeout: 400", "timeout: 1h"),
-            &["--workers", "4"],
-        )
+        Proxy::start(&self.config_with_timeout("1h"), &["--workers", "4"])
     }
 
     fn key_on(&self, index: usize) -> String {
@@ -108,7 +111,17 @@ fn failed_reads_equal_real_misses_and_are_counted() {
         let reply = pool.query(&write.replace('#', &lost).replace('$', &kept));
         assert!(reply.starts_with("SERVER_ERROR"), "{write}: {reply}");
     }
-    assert_eq!(pool.query(&format!("delete {lost} noreply")), "");
+    let failures = || proxy.metric(r#"ambassador_proxy_pool_forward_error_total{pool="cache"}"#);
+    for write in [
+        format!("delete {lost} noreply"),
+        "flush_all noreply".to_owned(),
+    ] {
+        let previous_failures = failures();
+        assert_eq!(pool.query(&write), "");
+        wait_until("the dropped request is counted", || {
+            failures() == previous_failures + 1.0
+        });
+    }
 
     let binary_read = "mg AAE= b v k Oab";
     let real_miss = pool.query(binary_read);
@@ -143,7 +156,7 @@ fn without_the_key_only_quiet_reads_miss() {
 fn printed_pools_confirm_no_delete_for_a_frozen_shard() {
     for name in ["cache", "sessions"] {
         let pool = Pool::new(name);
-        let proxy = Proxy::start(&pool.config(), &[]);
+        let proxy = Proxy::start(&pool.config_with_timeout("400"), &[]);
         let check = run("check -c nutcracker.yml", proxy.file.parent().unwrap());
         assert!(
             check.stdout.starts_with("nutcracker.yml: ok"),

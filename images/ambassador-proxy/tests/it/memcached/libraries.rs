@@ -3,6 +3,8 @@
 //! Each script in `testdata/memcached` reads an operation and its keys from a line, and prints the result as JSON.
 //! The value of the key `K` is `of-K`. Recovery times are printed, and not asserted.
 
+mod pages;
+
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -183,15 +185,19 @@ fn measure(script: &impl Fn() -> Command, sharding: Sharding, fault: Fault) -> O
                 .any(|key| pool.servers.iter().any(|it| has(it, key)))
         });
     }
-    let was_starved = proxy.is_some_and(|proxy| {
-        ["cache-1", "cache-2"]
-            .iter()
-            .any(|name| proxy.has_logged(0, &[name, "timed out"]))
-    });
+    let was_starved = proxy.as_ref().is_some_and(has_starved);
     Outcome {
         wrong_values,
         healthy_percent: (!was_starved).then_some(healthy_percent),
     }
+}
+
+/// Whether the machine was so busy that a healthy shard timed out.
+fn has_starved(proxy: &Proxy) -> bool {
+    ["cache-1", "cache-2"].iter().any(|name| {
+        let labels = format!(r#"{{pool="cache",server="{name}"}}"#);
+        proxy.metric(&format!("ambassador_proxy_server_timedout_total{labels}")) > 0.0
+    })
 }
 
 /// Brings the first shard back with its keys. Returns when it began to work.
@@ -260,8 +266,7 @@ fn php(extension: &'static str) -> impl Fn() -> Command {
     }
 }
 
-#[test]
-fn dalli() {
+fn ruby() -> impl Fn() -> Command {
     needs::program("ruby");
     let directory = testing::cache_dir().join("dalli");
     needs::package(
@@ -270,14 +275,19 @@ fn dalli() {
             .arg(Path::new(SCRIPTS).join("get-dalli.sh"))
             .arg(&directory),
     );
-    compare(|| {
+    move || {
         let mut command = needs::command("ruby");
         command
             .arg("-I")
             .arg(&directory)
             .arg(Path::new(SCRIPTS).join("application.rb"));
         command
-    });
+    }
+}
+
+#[test]
+fn dalli() {
+    compare(ruby());
 }
 
 #[test]
@@ -320,4 +330,33 @@ fn php_does_not_overwrite_a_session_on_a_frozen_shard() {
         pool.query("get memc.sess.key.one").starts_with("VALUE")
     });
     assert_eq!(visit("guest"), "ada");
+}
+
+#[test]
+fn a_short_stall_only_delays_a_php_session() {
+    let script = php("memcached");
+    let pool = Pool::new("sessions");
+    let proxy = Proxy::start(&pool.config(), &[]);
+    let visit = |user: &str| {
+        Application::start(script(), &pool, Sharding::Proxy).call("session", &[user.to_owned()])
+    };
+    assert_eq!(visit("ada"), "ada");
+    let owner = pool
+        .servers
+        .iter()
+        .position(|it| has(it, "memc.sess.key.one"));
+    let owner = owner.unwrap();
+    let series = format!(
+        r#"ambassador_proxy_server_requests_total{{pool="sessions",server="sessions-{owner}"}}"#
+    );
+    let previous_requests = proxy.metric(&series);
+
+    pool.servers[owner].freeze();
+    std::thread::scope(|scope| {
+        let user = scope.spawn(|| visit("guest"));
+        wait_until("PHP waits", || proxy.metric(&series) > previous_requests);
+        std::thread::sleep(Duration::from_secs(1));
+        pool.servers[owner].thaw();
+        assert_eq!(user.join().unwrap(), "ada");
+    });
 }

@@ -17,6 +17,18 @@ function write_quietly($client, $keys)
     return $results;
 }
 
+function render_page($client, $keys)
+{
+    $misses = [];
+    foreach ($keys as $key) {
+        if ($client->get($key) === false) {
+            $misses[] = $key;
+            $client->set($key, "of-$key");
+        }
+    }
+    return $misses;
+}
+
 // Returns the user of the session, which is $user for a new one.
 function visit($port, $user)
 {
@@ -36,6 +48,8 @@ while ($line = fgets(STDIN)) {
         'get' => [$keys[0] => $client->get($keys[0])],
         'get_multi' => $client instanceof Memcache ? $client->get($keys) : $client->getMulti($keys),
         'set' => $client->set($keys[0], "of-$keys[0]"),
+        'page' => render_page($client, $keys),
+        'update' => $client->set($keys[0], 'new'),
         'quiet' => write_quietly($client, $keys),
         'clear' => $client->flush(),
         'session' => visit($port, $keys[0]),

@@ -15,6 +15,8 @@ $stdin.each_line do |line|
     when "get" then { keys[0] => client.get(keys[0]) }
     when "get_multi" then client.get_multi(keys)
     when "set" then client.set(keys[0], "of-#{keys[0]}")
+    when "page" then keys.each_with_object([]) { |key, misses| client.fetch(key) { misses << key; "of-#{key}" } }
+    when "update" then !!client.set(keys[0], "new")
     when "quiet" then client.quiet { [client.set(keys[0], "of-#{keys[0]}"), client.delete(keys[1]), client.incr(keys[2])] }
     when "clear" then client.flush
     end
