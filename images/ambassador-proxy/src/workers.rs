@@ -67,9 +67,7 @@ pub(crate) enum ReloadError {
     /// More keys would move to other servers than `--reload-moved-max` allows.
     #[error(
         "pool {pool}: the new configuration would move {:.1} % of the keys to other servers, more \
-         than the limit of {:.1} % (--reload-moved-max); to apply it anyway, run `ctl reload --force` or send POST \
-         /mgmt/v1/reload?force=true; replacing a dead server needs no force if its name and weight stay, its old \
-         address accepts no connection, and its new one replies",
+         than the limit of {:.1} % (--reload-moved-max)",
         .share * 100.0,
         .limit * 100.0
     )]

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 
 use super::deployment::{Deployment, cell};
 use super::journal::Journal;
@@ -187,22 +187,19 @@ fn replace_memcached() -> Result<()> {
 #[test]
 fn stall() -> Result<()> {
     cell(
-        "a frozen proxy delays requests; a frozen shard's requests time out, with a finding",
+        "requests wait; those for a shard that stays frozen time out, with a finding",
         |it| {
             prepare(it)?;
             let journal = start(it)?;
-            it.stall("demo-proxy-1")?;
-            check_writes(it, "")?;
-            match journal.failures()?.as_slice() {
-                [] => it.status(PROXY).is_ok()?,
-                [_in_flight] => it.status(PROXY).shows("warning...timed out")?,
-                failures => bail!("only a request in flight may time out: {failures:?}"),
+            for container in ["demo-proxy-1", "demo-redis-0-1"] {
+                it.stall(container)?;
+                check_unharmed(it, &journal)?;
             }
 
-            let journal = journal.rest()?;
-            it.stall("demo-redis-0-1")?;
+            it.run("docker pause demo-redis-0-1")?;
             journal.wait_for_failure("timed out")?;
             it.status(PROXY).shows("first...timed out")?;
+            it.run("docker unpause demo-redis-0-1")?;
             check_only_first_shard_failed(it, &journal)
         },
     )
