@@ -23,7 +23,7 @@ db:
   redis: true
   hash: murmur
   distribution: ketama
-  timeout: 400
+  timeout: 2s
   auto_eject_hosts: false
   servers:
     - redis-0:6379:1 redis-0

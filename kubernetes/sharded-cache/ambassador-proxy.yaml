@@ -25,7 +25,7 @@ data:
       redis: true
       hash: murmur
       distribution: ketama
-      timeout: 400
+      timeout: 2s
       auto_eject_hosts: false
       servers:
         - redis-0.redis:6379:1 redis-0

@@ -13,7 +13,7 @@ use super::{Args, hint, show, step};
 /// Number of keys that are written and read together.
 const KEYS: u32 = 300;
 /// Number of keys that are read while a server is paused. Each read from that server times out.
-const FEW_KEYS: u32 = 30;
+const FEW_KEYS: u32 = 8;
 /// Longest wait until ambassador-proxy notices that a server has stopped or started.
 const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 

@@ -87,7 +87,7 @@ fn a_killed_memcached_is_ejected_and_taken_back(recipe: &ShardedCache) -> Result
 
 fn a_stalled_redis_costs_only_its_own_keys(recipe: &ShardedCache) -> Result<()> {
     // Each read from the paused server times out, so only a few keys are read.
-    const FEW: u32 = 30;
+    const FEW: u32 = 8;
     assert_eq!(recipe.fill(Store::Db, KEYS)?, ALL_STORED);
     recipe.compose.control("pause", "redis-1")?;
     let result = recipe.read(Store::Db, FEW);
