@@ -11,6 +11,10 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use settings::secret::redact_text;
 
+/// The name of the finding about a start that takes long. While an image reports it as a [`Level::Warning`], failing
+/// health checks are warnings too.
+pub const START_FINDING: &str = "start";
+
 /// Most rows of a table.
 const ROWS_MAX: usize = 50;
 /// Most characters of a text.

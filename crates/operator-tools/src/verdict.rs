@@ -8,7 +8,7 @@ use lifecycle::{State, moment};
 use tokio::time::Instant;
 
 use crate::fact_sources::FIND_THE_HANG;
-use crate::facts::{Facts, Level};
+use crate::facts::{Facts, Level, START_FINDING};
 use crate::parts::ApiParts;
 
 /// The time between two verdicts while no client requests the status.
@@ -61,9 +61,14 @@ fn add_reload(parts: &ApiParts, facts: &mut Facts) {
 fn add_checks(parts: &ApiParts, facts: &mut Facts) {
     let (_, readiness) = parts.health.readiness_report();
     let is_starting = parts.lifecycle.state() == State::Starting;
+    let expects_slow_start = facts
+        .findings
+        .iter()
+        .any(|it| it.name == START_FINDING && it.level == Level::Warning);
+    let may_be_early =
+        expects_slow_start || (is_starting && parts.lifecycle.now() < USUAL_START_MAX);
     for (name, check) in &readiness.checks {
         let Some(cause) = &check.error else { continue };
-        let may_be_early = is_starting && parts.lifecycle.now() < USUAL_START_MAX;
         let level = if check.critical && !may_be_early {
             Level::Trouble
         } else {
@@ -107,7 +112,7 @@ fn add_process(parts: &ApiParts, facts: &mut Facts) {
     if is_late && facts.findings.is_empty() {
         facts.report(
             Level::Warning,
-            "start",
+            START_FINDING,
             "the process has not become ready yet",
             READ_THE_LOG,
         );
