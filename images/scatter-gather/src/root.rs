@@ -15,6 +15,7 @@ mod outcome;
 mod reductions;
 mod request;
 mod request_body;
+mod response_sample;
 mod served_route;
 mod shard_headers;
 mod split;

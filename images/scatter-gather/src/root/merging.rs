@@ -73,6 +73,11 @@ impl Root {
         let memory = &plan.memory;
         let merge_time = plan.timeout.mul_f64(BUILTIN_SHARE).min(BUILTIN_TIME_MAX);
         let gathered = self.gather(plan, plan.end() - merge_time, None).await;
+        if let Some(merger) = plan.builtin() {
+            let served = plan.served;
+            let samples = &served.response_samples;
+            samples.log_if_unusable(&served.route.path, merger, &gathered.records);
+        }
 
         let mut summary = Summary::new(plan, &gathered)?;
         let records = gathered.records;

@@ -18,6 +18,7 @@ use timestamps::MonotonicUs;
 use tracing::warn;
 
 use super::counters::Counters;
+use super::response_sample::ResponseSamples;
 use super::shard_headers::ShardHeaders;
 use super::tls;
 use crate::config::{Leaf, MergeConfig, Route};
@@ -40,6 +41,7 @@ pub(crate) struct ServedRoute {
     last_successes: Mutex<BTreeMap<String, Instant>>,
     /// The kinds of warnings that were logged for this route.
     logged_warnings: Mutex<HashSet<Discriminant<MergeWarning>>>,
+    pub(super) response_samples: ResponseSamples,
     /// The headers for each shard. Writing them for each call would take longer.
     pub(super) shard_headers: Vec<ShardHeaders>,
     pub(crate) counters: Counters,
@@ -71,6 +73,7 @@ impl ServedRoute {
             merge,
             last_successes: Mutex::default(),
             logged_warnings: Mutex::default(),
+            response_samples: ResponseSamples::default(),
             shard_headers: ShardHeaders::for_all(route.shards),
             counters: Counters::new(route.shards),
             route,

@@ -27,6 +27,7 @@ mod readme;
 mod real_shards;
 mod responses;
 mod rollout;
+mod shape;
 mod sql;
 mod status;
 mod tls;

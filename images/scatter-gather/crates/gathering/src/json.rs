@@ -37,7 +37,8 @@ impl Pointer {
         &self.0
     }
 
-    fn parts(&self) -> impl DoubleEndedIterator<Item = Cow<'_, str>> {
+    /// The names and indices on the way to this place.
+    pub(crate) fn parts(&self) -> impl DoubleEndedIterator<Item = Cow<'_, str>> {
         let path = self.0.strip_prefix('/');
         path.into_iter()
             .flat_map(|path| path.split('/'))
@@ -107,34 +108,6 @@ impl Pointer {
         self.parts()
             .zip(other.parts())
             .all(|(name, other_name)| name == other_name)
-    }
-
-    /// Builds a document that has only `value`, at this pointer.
-    pub fn document(&self, value: &str) -> String {
-        let (before, after) = self.surroundings();
-        [&before, value, &after].concat()
-    }
-
-    /// Builds a document that has only a list of these entries, at this pointer.
-    pub(crate) fn list_document(&self, entries: &[&RawValue]) -> String {
-        let (before, after) = self.surroundings();
-        let entry_bytes: usize = entries.iter().map(|entry| entry.get().len() + 1).sum();
-        let mut text = String::with_capacity(before.len() + entry_bytes + 2 + after.len());
-        text.push_str(&before);
-        write_list(&mut text, entries.iter().copied());
-        text.push_str(&after);
-        text
-    }
-
-    /// The texts before and after the only value of a document.
-    fn surroundings(&self) -> (String, String) {
-        let mut before = String::new();
-        let mut after = String::new();
-        for part in self.parts() {
-            before.push_str(&format!("{{{}:", Value::from(part)));
-            after.push('}');
-        }
-        (before, after)
     }
 }
 
@@ -233,7 +206,10 @@ pub fn without_bom(text: &Bytes) -> Bytes {
 
 /// A list of these entries.
 pub fn joined(entries: &[&RawValue]) -> String {
-    Pointer::default().list_document(entries)
+    let entry_bytes: usize = entries.iter().map(|entry| entry.get().len() + 1).sum();
+    let mut text = String::with_capacity(entry_bytes + 2);
+    write_list(&mut text, entries.iter().copied());
+    text
 }
 
 /// Appends a list of these entries to a text.

@@ -18,6 +18,7 @@ pub mod page;
 mod partition;
 pub mod ranking;
 pub mod reduce;
+mod shape;
 mod table;
 pub mod topk;
 pub mod total;

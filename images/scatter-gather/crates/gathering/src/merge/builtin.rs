@@ -16,8 +16,9 @@ use super::documents::{
 use super::error::MergeError;
 use super::group::Group;
 use super::merged::Merged;
-use super::nested::{EqualLists, nest};
+use super::nested::{EqualLists, join_results, nest};
 use super::partition::{Members, Partition};
+use super::shape::Shape;
 use super::topk::TopK;
 use super::total::Total;
 use super::warning::MergeWarning;
@@ -74,7 +75,7 @@ pub enum Builtin {
     },
     /// The first response that has a body.
     First,
-    /// The results of several mergers in one object.
+    /// The results of several mergers in one document.
     Several(Vec<Builtin>),
 }
 
@@ -169,9 +170,11 @@ impl Builtin {
                 .min_by_key(|record| (record.body.is_empty(), record.took))
                 .ok_or_else(|| MergeError("no shard has responded".to_owned()))?;
             // An empty body with the type of JSON would be invalid for the client.
-            let kind = match first.body.is_empty() {
-                true => String::new(),
-                false => first.kind.clone(),
+            let has_type =
+                !first.body.is_empty() || concat::is_empty_data(first, TableHeader::Unknown);
+            let kind = match has_type {
+                true => first.kind.clone(),
+                false => String::new(),
             };
             return Ok(Merged {
                 kind,
@@ -180,10 +183,13 @@ impl Builtin {
             });
         }
 
-        if let Self::Concat(header) = self
-            && !responses(records).all(|record| record.json)
-        {
-            return Ok(concat::joined_bodies(responses(records), *header));
+        if let Self::Concat(header) = self {
+            if !responses(records).all(|record| record.json) {
+                return Ok(concat::joined_bodies(responses(records), *header));
+            }
+            if let Some(empty) = concat::empty_result(records, *header) {
+                return Ok(empty);
+            }
         }
         let documents = documents(records)?;
         let mut warnings = Vec::new();
@@ -200,6 +206,7 @@ impl Builtin {
         records: &[Record],
         warnings: &mut Vec<MergeWarning>,
     ) -> Result<String, MergeError> {
+        let document = |at: &Pointer, value: &str| Shape::of(documents, at).document(value);
         Ok(match self {
             // This merger does not parse the documents.
             Self::First => String::new(),
@@ -211,13 +218,13 @@ impl Builtin {
             }
             Self::Object(equal_lists) => nest(documents, *equal_lists, warnings)?,
             Self::TopK(topk) => topk.merge(documents, records, warnings)?,
-            Self::Sum(at) => at.document(&sum(numbers(documents, at))?),
-            Self::Min(at) => at.document(text_or_null(numbers(documents, at).iter().min())),
+            Self::Sum(at) => document(at, &sum(numbers(documents, at))?),
+            Self::Min(at) => document(at, text_or_null(numbers(documents, at).iter().min())),
             // Among equal numbers, the spelling of the first shard is kept. `max` alone would return the last one.
-            Self::Max(at) => at.document(text_or_null(numbers(documents, at).iter().rev().max())),
+            Self::Max(at) => document(at, text_or_null(numbers(documents, at).iter().rev().max())),
             Self::Count(at) => {
                 warnings.extend(truncated_list(documents, at));
-                at.document(&all_entries(documents, at).count().to_string())
+                document(at, &all_entries(documents, at).count().to_string())
             }
             Self::Average { sum: at, count } => {
                 let total = sum(numbers(documents, at))?;
@@ -227,7 +234,7 @@ impl Builtin {
                 format!("{{\"avg\":{average},\"count\":{count},\"sum\":{total}}}")
             }
             Self::Group(group) => group.merge(documents, warnings)?,
-            Self::Histogram(at) => at.document(&histogram(documents, at)?),
+            Self::Histogram(at) => document(at, &histogram(documents, at)?),
             Self::Union(at) => {
                 warnings.extend(truncated_list(documents, at));
                 union(documents, at)?
@@ -239,7 +246,7 @@ impl Builtin {
                 let sent = sent.to_string();
                 match first.map(RawValue::get) {
                     Some(value) if value.trim_matches('"') == sent => {
-                        at.document(&value.replace(&sent, &chosen.to_string()))
+                        document(at, &value.replace(&sent, &chosen.to_string()))
                     }
                     _ => keep(documents, at, warnings),
                 }
@@ -297,7 +304,7 @@ fn union(documents: &[Document<'_>], at: &Pointer) -> Result<String, MergeError>
     let partition = Partition::new(&entries, canonical)?;
     let mut distinct = Vec::with_capacity(partition.groups().count());
     distinct.extend(partition.groups().map(Members::first));
-    Ok(at.list_document(&distinct))
+    Ok(Shape::of(documents, at).list_document(&distinct))
 }
 
 /// The numbers of all shards at a place.
@@ -352,19 +359,19 @@ fn vote(documents: &[Document<'_>], at: &Pointer) -> String {
     format!("{{\"value\":{value},\"votes\":{count},\"agreement\":{agreement}}}")
 }
 
-/// A document with the first value that a shard has at a place. It is empty if no shard has one.
+/// A document with the first value that a shard has at a place. It is `null` if no shard has one.
 fn keep(documents: &[Document<'_>], at: &Pointer, warnings: &mut Vec<MergeWarning>) -> String {
     let mut values = documents.iter().filter_map(|(_, document)| at.of(document));
     let Some(first) = values.next() else {
-        return "{}".to_owned();
+        return "null".to_owned();
     };
     if values.any(|other| other.get() != first.get() && canonical(other) != canonical(first)) {
         warnings.push(MergeWarning::DifferentMember { at: at.clone() });
     }
-    at.document(first.get())
+    Shape::of(documents, at).document(first.get())
 }
 
-/// One object with the results of several mergers.
+/// One document with the results of several mergers.
 fn several(
     mergers: &[Builtin],
     documents: &[Document<'_>],
@@ -380,7 +387,7 @@ fn several(
     let results: Vec<Document<'_>> = ShardNumber::all(results.len())
         .zip(results.iter().map(Box::as_ref))
         .collect();
-    nest(&results, EqualLists::Once, warnings).map_err(|_| {
+    join_results(&results).map_err(|_| {
         MergeError("two mergers of this route have results at the same place".to_owned())
     })
 }

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use bytes::Bytes;
 use serde::de::IgnoredAny;
 
 use super::merged::Merged;
@@ -9,6 +10,7 @@ use super::table;
 use super::warning::MergeWarning;
 use crate::json::without_bom;
 use crate::media::{essence, is_json_lines, parameter};
+use crate::policy::Status;
 use crate::record::Record;
 
 /// Whether the texts of a route's leaves begin with a row that names the columns.
@@ -185,6 +187,35 @@ fn charset(record: &Record) -> Option<String> {
     })
 }
 
+/// The result if the leaves have sent only empty tables, texts or files. It has their type.
+pub(super) fn empty_result(records: &[Record], header: TableHeader) -> Option<Merged> {
+    let mut with_content = records.iter().filter(|record| record.has_content());
+    let has_lists = with_content.clone().next().is_some();
+    if !with_content.all(is_empty_list) {
+        return None;
+    }
+
+    // Beside `[]`, only the type of a table shows that the data is not JSON.
+    let typed = records
+        .iter()
+        .find(|record| is_empty_data(record, header) && (!has_lists || is_table(record)))?;
+    Some(Merged {
+        kind: typed.kind.clone(),
+        body: Bytes::new(),
+        warnings: Vec::new(),
+    })
+}
+
+/// Whether a response is empty, and its type describes the leaf's data. Frameworks add a default type to status 204,
+/// or label any empty response as HTML, even if the leaf otherwise sends JSON.
+pub(super) fn is_empty_data(record: &Record, header: TableHeader) -> bool {
+    if record.status != Status::Ok || !record.body.is_empty() || record.kind.is_empty() {
+        return false;
+    }
+    let is_default_html = header == TableHeader::Unknown && essence(&record.kind) == "text/html";
+    is_table(record) || (record.http != Some(204) && !record.json && !is_default_html)
+}
+
 /// Joins responses that are not JSON, after [`incompatible`] were removed. JSON responses among them are empty lists,
 /// and are left out.
 pub(super) fn joined_bodies<'r>(
@@ -261,10 +292,14 @@ fn end_line(body: &mut Vec<u8>) {
 
 /// Whether a response is a table whose first row may name the columns (RFC 4180, 3).
 fn may_have_header(record: &Record) -> bool {
-    const TABLES: [&str; 3] = ["text/csv", "application/csv", "text/tab-separated-values"];
     let header = parameter(&record.kind, "header");
     let is_absent = header.is_some_and(|header| header.eq_ignore_ascii_case("absent"));
-    TABLES.contains(&essence(&record.kind).as_str()) && !is_absent
+    is_table(record) && !is_absent
+}
+
+fn is_table(record: &Record) -> bool {
+    const TABLES: [&str; 3] = ["text/csv", "application/csv", "text/tab-separated-values"];
+    TABLES.contains(&essence(&record.kind).as_str())
 }
 
 /// The first row of a table without its line break, and the other rows. A line break in quotes ends no row.

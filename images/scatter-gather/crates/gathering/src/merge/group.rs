@@ -13,6 +13,7 @@ use super::documents::{Document, addend_at, check_average, entries_and_lengths};
 use super::error::MergeError;
 use super::partition::{Members, Partition};
 use super::ranking::{Ranking, SortField};
+use super::shape::Shape;
 use super::total::{Total, apparent_limit};
 use super::warning::MergeWarning;
 use crate::decimal::{Decimal, SumError, average, non_finite, sum};
@@ -128,7 +129,7 @@ impl Group {
             return Err(error);
         }
         let chosen: Vec<&RawValue> = best.iter().map(|candidate| &*candidate.entry).collect();
-        Ok(self.at.list_document(&chosen))
+        Ok(Shape::of(documents, &self.at).list_document(&chosen))
     }
 
     /// Fails if no entry has a place of the key, which is then probably misspelt.

@@ -23,9 +23,18 @@ pub enum EqualLists {
     Joined,
 }
 
+/// How lists at the same place become one.
+#[derive(Clone, Copy)]
+enum Lists {
+    /// One list follows the other.
+    Appended(EqualLists),
+    /// The entries with the same index are joined.
+    ByIndex,
+}
+
 /// Writes the joined object.
 struct Joiner {
-    equal_lists: EqualLists,
+    lists: Lists,
     text: String,
     /// The place of the values that are being joined.
     pointer: String,
@@ -48,28 +57,10 @@ pub(super) fn nest(
     equal_lists: EqualLists,
     warnings: &mut Vec<MergeWarning>,
 ) -> Result<String, MergeError> {
-    let bytes = documents.iter().map(|(_, document)| document.get().len());
-    let mut joiner = Joiner {
-        equal_lists,
-        text: String::with_capacity(bytes.sum()),
-        pointer: String::new(),
-        conflict: Finding::default(),
-        dropped_list: Finding::default(),
-    };
-    let mut objects = documents.to_vec();
-    objects.retain(|(_, document)| !is_null(document));
-    joiner.join_objects(&objects);
+    let mut joiner = Joiner::new(documents, Lists::Appended(equal_lists));
+    joiner.join_objects(&without_nulls(documents));
+    joiner.check_conflict()?;
 
-    if let Some((shard, pointer)) = joiner.conflict.0 {
-        let pointer = if pointer.is_empty() {
-            "the top level"
-        } else {
-            &pointer
-        };
-        return Err(MergeError(format!(
-            "shard {shard} and a shard before it have different values at {pointer}"
-        )));
-    }
     if equal_lists == EqualLists::Unspecified
         && let Some((_, pointer)) = joiner.dropped_list.0
     {
@@ -78,9 +69,52 @@ pub(super) fn nest(
     Ok(joiner.text)
 }
 
+/// Joins the results of several mergers. Their pointers do not overlap, so lists at the same place lead to different
+/// results, and each entry must keep its index.
+///
+/// # Errors
+/// Two results are at the same place.
+pub(super) fn join_results(results: &[Document<'_>]) -> Result<String, MergeError> {
+    let mut joiner = Joiner::new(results, Lists::ByIndex);
+    joiner.join(&without_nulls(results));
+    joiner.check_conflict()?;
+    Ok(joiner.text)
+}
+
+fn without_nulls<'v>(values: &[Document<'v>]) -> Vec<Document<'v>> {
+    let mut values = values.to_vec();
+    values.retain(|(_, value)| !is_null(value));
+    values
+}
+
 // === impl Joiner ===
 
 impl Joiner {
+    fn new(documents: &[Document<'_>], lists: Lists) -> Self {
+        let bytes = documents.iter().map(|(_, document)| document.get().len());
+        Self {
+            lists,
+            text: String::with_capacity(bytes.sum()),
+            pointer: String::new(),
+            conflict: Finding::default(),
+            dropped_list: Finding::default(),
+        }
+    }
+
+    fn check_conflict(&self) -> Result<(), MergeError> {
+        let Some((shard, pointer)) = &self.conflict.0 else {
+            return Ok(());
+        };
+        let pointer = if pointer.is_empty() {
+            "the top level"
+        } else {
+            pointer
+        };
+        Err(MergeError(format!(
+            "shard {shard} and a shard before it have different values at {pointer}"
+        )))
+    }
+
     /// Writes the values that the shards have at one place, none of which is `null`.
     fn join(&mut self, values: &[Document<'_>]) {
         match values {
@@ -131,7 +165,32 @@ impl Joiner {
 
     fn join_lists(&mut self, lists: &[Document<'_>]) {
         self.require(lists, |value| value.get().starts_with('['));
+        match self.lists {
+            Lists::Appended(equal_lists) => self.append_lists(lists, equal_lists),
+            Lists::ByIndex => self.join_by_index(lists),
+        }
+    }
 
+    fn join_by_index(&mut self, lists: &[Document<'_>]) {
+        let mut remaining: Vec<_> = lists
+            .iter()
+            .map(|&(shard, list)| entries(list).map(move |entry| (shard, entry)))
+            .collect();
+
+        self.text.push('[');
+        for index in 0.. {
+            let values: Vec<Document<'_>> =
+                remaining.iter_mut().filter_map(Iterator::next).collect();
+            if values.is_empty() {
+                break;
+            }
+            self.text.push_str(if index == 0 { "" } else { "," });
+            self.join(&without_nulls(&values));
+        }
+        self.text.push(']');
+    }
+
+    fn append_lists(&mut self, lists: &[Document<'_>], equal_lists: EqualLists) {
         let mut kept = Vec::new();
         for &(shard, list) in lists {
             let is_equal = |other: &&RawValue| {
@@ -139,7 +198,7 @@ impl Joiner {
                     .map(canonical)
                     .eq(entries(list).map(canonical))
             };
-            if self.equal_lists == EqualLists::Joined || !kept.iter().any(is_equal) {
+            if equal_lists == EqualLists::Joined || !kept.iter().any(is_equal) {
                 kept.push(list);
             } else if is_truthy(list) {
                 self.dropped_list.note(shard, &self.pointer);

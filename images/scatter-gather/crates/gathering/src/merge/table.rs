@@ -80,7 +80,8 @@ pub(super) fn with_other_columns(responses: &[(usize, &Record)]) -> Vec<(usize, 
     let mut failures = Vec::new();
     for (columns, indices) in groups.iter().skip(1) {
         let reason = format!(
-            "the leaf's response has the columns `{}`, and the responses of other shards have `{}`",
+            "the leaf's response has the columns `{}`, and the responses of other shards have `{}`; if only the \
+             first shard sends a header, set `table-header: false`",
             shown(columns),
             shown(&groups[0].0)
         );

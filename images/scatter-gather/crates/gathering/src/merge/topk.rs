@@ -11,6 +11,7 @@ use serde_json::value::RawValue;
 use super::documents::{Document, lists, responses};
 use super::error::MergeError;
 use super::ranking::{Candidate, Ranking, SortField};
+use super::shape::Shape;
 use super::total::{Total, apparent_limit};
 use super::warning::MergeWarning;
 use crate::json::{Pointer, entries};
@@ -110,7 +111,7 @@ impl TopK {
             .skip(self.offset)
             .map(|candidate| &*candidate.entry)
             .collect();
-        Ok(self.at.list_document(&chosen))
+        Ok(Shape::of(documents, &self.at).list_document(&chosen))
     }
 
     /// Number of entries up to the end of the result.
