@@ -141,6 +141,22 @@ tests:
         exp_samples:
           - {labels: '{alertname="MetricsAdapterInputDown",job="down"}', value: 1}
 
+  - name: a crash loop fires although its replica keeps leaving DNS, and a replaced replica does not
+    interval: 3m
+    input_series:
+      - {series: 'metrics_adapter_input_up{job="loop",replica="10.0.0.2"}', values: 0 stale 0 stale 0 stale}
+      - {series: 'metrics_adapter_input_up{job="loop"}', values: stale 0 stale 0 stale 0 stale}
+      - {series: 'metrics_adapter_input_up{job="one-of-two",replica="10.0.0.2"}', values: 0x5}
+      - {series: 'metrics_adapter_input_up{job="one-of-two",replica="10.0.0.3"}', values: 1x5}
+      - {series: 'metrics_adapter_input_up{job="replaced",replica="10.0.0.2"}', values: 1 0 stale}
+      - {series: 'metrics_adapter_input_up{job="replaced",replica="10.0.0.3"}', values: _ _ 1x3}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="MetricsAdapterInputDown",job="loop"}', value: 1}
+          - {labels: '{alertname="MetricsAdapterInputDown",job="one-of-two"}', value: 1}
+
   - name: unsaved logs and new losses fire, and an old loss in the journal of a new pod does not
     interval: 1m
     input_series:

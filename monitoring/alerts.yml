@@ -98,7 +98,8 @@ groups:
           runbook_url: docs/alerts.md#scattergathermergefails
 
       - alert: MetricsAdapterInputDown
-        expr: metrics_adapter_input_up == 0
+        # A replica in a crash loop keeps leaving DNS, so none of the input's series lasts for five minutes.
+        expr: min without (replica) (metrics_adapter_input_up) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
