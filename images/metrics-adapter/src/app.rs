@@ -22,13 +22,14 @@ use tracing::{debug, info, warn};
 
 use crate::config::{self, Args, CheckArgs, Config, Mode, OwnSubcommand, Request, StatsdArgs};
 use crate::ingest::Ingest;
+use crate::pull::REPLICAS_MAX;
 use crate::state::AppState;
 use crate::{IMAGE, explain, metrics, web};
 use reload::Reloader;
 use work::Work;
 
 /// Maximum number of threads for blocking work such as reloads, name lookups, heartbeats and slow hashes. Each pulled
-/// input and each target that is being scraped has a thread of its own, so a server that does not respond cannot use up
+/// input, replica and target that is being scraped has a thread of its own, so a server that does not respond cannot use up
 /// these.
 const BLOCKING_MORE: usize = 32;
 
@@ -184,7 +185,7 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
         debug!(note, "a flag has no effect");
     }
     let probes_max = config::size(config.pull.target_scrapes_max);
-    let blocking = config::INPUTS_MAX + probes_max + BLOCKING_MORE;
+    let blocking = config::INPUTS_MAX * REPLICAS_MAX + probes_max + BLOCKING_MORE;
     let runtime = handle.start_runtime("io", Some(blocking))?;
     let fixed = config.fixed();
     let push_addresses = config.ingest.as_ref().map(inputs::push_addresses);
@@ -239,6 +240,7 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     let reason = handle.run(Arc::new(Work { app }));
     if let Some(ingest) = ingest {
         ingest.join();
+        ingest.log_unscraped();
     }
     Ok(reason.into())
 }

@@ -9,6 +9,7 @@ mod details;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use exposition::Family;
@@ -17,6 +18,7 @@ use jmx::{AttributeInfo, ObjectName, Value};
 use jmx_rules::{JmxConfig, RuleCounters, Rules, Selection};
 use nix::unistd::Pid;
 
+use crate::memory::{Account, Evicted, Usage};
 use beans::Beans;
 use details::DetailsReader;
 
@@ -35,6 +37,19 @@ pub struct Collector {
     details: Option<DetailsReader>,
     /// Process id of the JVM, if it is known to run in the same PID namespace.
     pid: Option<Pid>,
+    /// `None` if the memory is not limited.
+    account: Option<Arc<Account>>,
+}
+
+/// Why a JVM was not scraped.
+#[derive(Debug, thiserror::Error)]
+pub enum ScrapeError {
+    /// The JVM cannot be reached or does not respond in time.
+    #[error(transparent)]
+    Session(#[from] SessionError),
+    /// Its metrics do not fit into memory.
+    #[error(transparent)]
+    Evicted(#[from] Evicted),
 }
 
 // === impl Collector ===
@@ -54,6 +69,15 @@ impl Collector {
             process: None,
             details: config.jvm_metrics.then(DetailsReader::default),
             pid: None,
+            account: None,
+        }
+    }
+
+    /// Counts the memory of each scrape, and fails the scrape if the account is evicted.
+    pub(crate) fn with_account(self, account: Arc<Account>) -> Self {
+        Self {
+            account: Some(account),
+            ..self
         }
     }
 
@@ -70,27 +94,38 @@ impl Collector {
     /// this connects again once.
     ///
     /// # Errors
-    /// [`SessionError`] if the JVM cannot be reached or does not respond in time.
-    pub fn scrape(&mut self, deadline: Instant) -> Result<Vec<Family>, SessionError> {
+    /// [`ScrapeError`].
+    pub fn scrape(&mut self, deadline: Instant) -> Result<Vec<Family>, ScrapeError> {
         let kept = self
             .session
             .as_ref()
             .is_some_and(|session| !session.is_broken());
         self.connect(deadline)?;
-        match self.read(deadline) {
+        let result = match self.read(deadline) {
             // The server may have been restarted, or may have dropped the idle session.
-            Err(error) if kept && error.is_connection() => {
+            Err(ScrapeError::Session(error)) if kept && error.is_connection() => {
                 self.reconnect(deadline)?;
                 self.read(deadline)
             }
             result => result,
+        };
+        if matches!(result, Err(ScrapeError::Evicted(_))) {
+            self.clear_caches();
         }
+        result
+    }
+
+    /// Frees all that is known about the beans.
+    pub(crate) fn clear_caches(&mut self) {
+        self.beans.clear();
+        self.rules.clear_cache();
+        self.selection.retain(&[]);
     }
 
     /// Reads the values of all beans that are wanted, in the order of the server, without rules.
     ///
     /// # Errors
-    /// As [`Collector::scrape`].
+    /// [`SessionError`] if the JVM cannot be reached or does not respond in time.
     pub fn values(
         &mut self,
         deadline: Instant,
@@ -134,21 +169,36 @@ impl Collector {
         }
     }
 
-    fn read(&mut self, deadline: Instant) -> Result<Vec<Family>, SessionError> {
+    fn read(&mut self, deadline: Instant) -> Result<Vec<Family>, ScrapeError> {
         let Some(session) = &mut self.session else {
-            return Err(SessionError::Deadline);
+            return Err(SessionError::Deadline.into());
         };
         self.beans
             .renew(session, &self.queries, &mut self.selection, deadline)?;
-        let mut scrape = self.rules.scrape();
+        let beans_usage = self.beans.usage();
+        let charge = |usage: Usage| match &self.account {
+            Some(account) => account.charge_blocking(beans_usage + usage),
+            None => Ok(()),
+        };
+        charge(Usage::default())?;
+
+        // Calls that were sent cannot be cancelled, so after an eviction their replies are read and discarded.
+        let mut running = Some(self.rules.scrape());
         self.beans.read(
             session,
             &mut self.selection,
             deadline,
             &mut |name, attributes| {
+                let Some(scrape) = &mut running else { return };
                 scrape.bean(name, attributes);
+                if charge(Usage::of_rules(scrape.size())).is_err()
+                    && let Some(scrape) = running.take()
+                {
+                    scrape.abandon();
+                }
             },
         )?;
+        let mut scrape = running.ok_or(Evicted)?;
         if let Some(reader) = &mut self.details {
             let mut details = reader.read(session, deadline);
             details.resident_bytes = self.pid.and_then(details::resident_bytes);

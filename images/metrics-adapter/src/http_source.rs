@@ -6,7 +6,8 @@ use anyhow::Context;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use reqwest::{Client, RequestBuilder, Response, Url};
 
-use crate::config::{Addressing, Remote};
+use crate::config::{Addressing, Remote, size};
+use crate::memory::{Account, Usage};
 use crate::scrape::Failure;
 
 /// The header with the timeout of a scraper.
@@ -26,6 +27,14 @@ pub(crate) struct HttpSource {
     client: Client,
     remote: Remote,
     body_bytes_max: usize,
+}
+
+/// Where the memory of a response is counted.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BodyCost<'a> {
+    pub(crate) account: &'a Account,
+    /// Parsing the body needs this many times its length.
+    pub(crate) growth: usize,
 }
 
 // === impl HttpSource ===
@@ -67,23 +76,45 @@ impl HttpSource {
     ///
     /// # Errors
     /// The server does not respond, the status is not 200, or the body is too large.
-    pub(crate) async fn get(&self) -> Result<Vec<u8>, Failure> {
-        self.send(self.client.get(&self.remote.url)).await
+    pub(crate) async fn get(&self, cost: BodyCost<'_>) -> Result<Vec<u8>, Failure> {
+        self.send(self.client.get(&self.remote.url), cost).await
     }
 
     /// Posts a JSON document, and returns the body of the response.
     ///
     /// # Errors
     /// As [`HttpSource::get`].
-    pub(crate) async fn post(&self, json: String) -> Result<Vec<u8>, Failure> {
+    pub(crate) async fn post(&self, json: String, cost: BodyCost<'_>) -> Result<Vec<u8>, Failure> {
         let request = self.client.post(&self.remote.url).body(json);
-        self.send(request.header("content-type", "application/json"))
+        self.send(request.header("content-type", "application/json"), cost)
             .await
     }
 
-    async fn send(&self, request: RequestBuilder) -> Result<Vec<u8>, Failure> {
-        let response = successful(self.begin(request).await?).await?;
-        Ok(http_client::body(response, self.body_bytes_max).await?)
+    async fn send(&self, request: RequestBuilder, cost: BodyCost<'_>) -> Result<Vec<u8>, Failure> {
+        let mut response = successful(self.begin(request).await?).await?;
+        let announced = size(response.content_length().unwrap_or_default());
+        self.expect_length(announced, cost).await?;
+
+        let mut body = Vec::with_capacity(announced);
+        while let Some(chunk) = response.chunk().await.map_err(http_client::Error::from)? {
+            self.expect_length(body.len() + chunk.len(), cost).await?;
+            body.extend_from_slice(&chunk);
+        }
+        Ok(body)
+    }
+
+    async fn expect_length(&self, length: usize, cost: BodyCost<'_>) -> Result<(), Failure> {
+        if length > self.body_bytes_max {
+            return Err(Failure(format!(
+                "the response is longer than {} bytes",
+                self.body_bytes_max
+            )));
+        }
+        let usage = Usage {
+            kept: 0,
+            transient: length * cost.growth,
+        };
+        Ok(cost.account.charge(usage).await?)
     }
 
     /// Sends a GET request that announces a timeout, and returns as soon as the headers have arrived.

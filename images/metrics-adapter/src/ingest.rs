@@ -9,7 +9,7 @@
 //! `receive` (datagrams), `framing` (streams) and `relay` for what it touches.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use management::{Traffic, TrafficKind, TrafficSource};
@@ -96,6 +96,8 @@ pub struct Ingest {
     listeners: Vec<Arc<ListenerCounters>>,
     relays: Vec<Arc<RelayCounters>>,
     last_rejection: Mutex<Option<Rejection>>,
+    /// The number of lines that had arrived before the last complete scrape.
+    scraped_lines: AtomicU64,
     waker: Arc<Waker>,
     stopping: AtomicBool,
     phase: Mutex<Phase>,
@@ -145,6 +147,7 @@ impl Ingest {
             listeners: reader.counts(),
             relays: reader.relay_counts(),
             last_rejection: Mutex::default(),
+            scraped_lines: AtomicU64::new(0),
             waker: reader.waker(),
             stopping: AtomicBool::new(false),
             phase: Mutex::new(Phase::Bound(Box::new(reader))),
@@ -196,6 +199,29 @@ impl Ingest {
         if waited.timed_out() {
             tracing::warn!(
                 "reading the last statsd and Graphite lines took too long; some may be lost"
+            );
+        }
+    }
+
+    /// The number of statsd and Graphite lines since the start.
+    pub(crate) fn lines(&self) -> u64 {
+        self.core().lines()
+    }
+
+    /// Records that a response has all series, with the values of at least this many lines.
+    pub(crate) fn set_scraped(&self, lines: u64) {
+        self.scraped_lines.fetch_max(lines, Ordering::Relaxed);
+    }
+
+    /// Warns about lines that no response has shown. Must be called after the reader has ended.
+    pub(crate) fn log_unscraped(&self) {
+        let scraped = self.scraped_lines.load(Ordering::Relaxed);
+        let lines = self.lines() - scraped;
+        if lines > 0 {
+            tracing::warn!(
+                lines,
+                "exiting with pushed samples that were never scraped; to wait for a last scrape, \
+                 set --pre-drain above the scrape interval"
             );
         }
     }

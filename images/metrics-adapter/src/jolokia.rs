@@ -2,8 +2,7 @@
 //!
 //! One request reads the attributes of all beans that fit the patterns of the rules file; the descriptions of the beans
 //! are requested once, and again when a bean is new, at most once a minute. Jolokia does not keep the order of
-//! composite keys, and returns tables as maps. A parsed response takes about 15 times its size in memory, which only
-//! the limit on the body size bounds. Source: Jolokia reference manual, protocol version 7.
+//! composite keys, and returns tables as maps. Source: Jolokia reference manual, protocol version 7.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,7 +15,8 @@ use serde_json::{Map, Value as Json, json};
 use tracing::debug;
 
 use crate::config::Remote;
-use crate::http_source::HttpSource;
+use crate::http_source::{BodyCost, HttpSource};
+use crate::memory::{Account, Evicted, Usage};
 use crate::scrape::{Failure, Scraped, blocking};
 
 #[cfg(test)]
@@ -24,6 +24,10 @@ mod tests;
 
 /// Minimum interval between two requests for the descriptions of beans.
 const LIST_EVERY: Duration = Duration::from_secs(60);
+/// A parsed response takes about this many times its length in memory.
+const GROWTH: usize = 15;
+/// The descriptions of beans take about this many times the length of their response.
+const INFOS_GROWTH: usize = 3;
 
 /// A JVM with a Jolokia agent.
 #[derive(Debug)]
@@ -31,6 +35,7 @@ pub struct Jolokia {
     http: HttpSource,
     request: String,
     state: Arc<Mutex<State>>,
+    account: Arc<Account>,
 }
 
 #[derive(Debug)]
@@ -38,6 +43,8 @@ struct State {
     selection: Selection,
     rules: Rules,
     infos: Infos,
+    /// Estimated memory of `infos`.
+    infos_bytes: usize,
     listed: Option<Instant>,
 }
 
@@ -66,11 +73,17 @@ impl Jolokia {
     ///
     /// # Errors
     /// The HTTP client cannot be created.
-    pub fn new(remote: &Remote, rules: &JmxConfig, body_bytes_max: usize) -> anyhow::Result<Self> {
+    pub(crate) fn new(
+        remote: &Remote,
+        rules: &JmxConfig,
+        body_bytes_max: usize,
+        account: Arc<Account>,
+    ) -> anyhow::Result<Self> {
         let selection = Selection::new(rules);
         let state = State {
             rules: Rules::new(rules),
             infos: Infos::new(),
+            infos_bytes: 0,
             listed: None,
             selection,
         };
@@ -82,6 +95,7 @@ impl Jolokia {
             http: HttpSource::new(&remote, body_bytes_max)?,
             request: request(&state.selection),
             state: Arc::new(Mutex::new(state)),
+            account,
         })
     }
 
@@ -90,30 +104,45 @@ impl Jolokia {
     /// # Errors
     /// The agent does not respond, or its response is invalid.
     pub async fn scrape(&self) -> Result<Scraped, Failure> {
-        let body = self.http.post(self.request.clone()).await?;
+        let body = self.post(self.request.clone()).await?;
         let beans = match blocking(move || beans(&body)).await? {
             Ok(beans) => beans,
             Err(failure) => self.read_one_by_one().await.map_err(|_| failure)?,
         };
-        if self.state().needs_list(&beans) {
-            match self.list().await {
-                Ok(infos) => self.state().infos = infos,
-                Err(error) => debug!(
-                    %error,
-                    "reading types and descriptions of attributes failed; trying again in a minute"
-                ),
-            }
+        let needs_list = self.state().needs_list(&beans);
+        if needs_list && let Err(error) = self.list().await {
+            debug!(
+                %error,
+                "reading types and descriptions of attributes failed; trying again in a minute"
+            );
         }
+        let account = Arc::clone(&self.account);
         let state = Arc::clone(&self.state);
         let scraped = blocking(move || {
             let mut state = state.lock();
-            Scraped {
+            let families = state.apply(beans, &account);
+            Ok(Scraped {
                 page: None,
-                families: state.apply(beans),
+                families: families.inspect_err(|_| state.clear_caches())?,
                 rules: state.rules.counters(),
-            }
+            })
         });
-        scraped.await
+        scraped.await?
+    }
+
+    /// Frees all that is known about the beans, unless a scrape is using it.
+    pub(crate) fn clear_caches(&self) {
+        if let Some(mut state) = self.state.try_lock() {
+            state.clear_caches();
+        }
+    }
+
+    async fn post(&self, json: String) -> Result<Vec<u8>, Failure> {
+        let cost = BodyCost {
+            account: &self.account,
+            growth: GROWTH,
+        };
+        self.http.post(json, cost).await
     }
 
     /// Reads each bean by itself, and leaves out beans that Jolokia cannot read.
@@ -122,9 +151,9 @@ impl Jolokia {
     /// of Kafka's clients have.
     async fn read_one_by_one(&self) -> Result<Beans, Failure> {
         let searches = self.request.replace(r#""read""#, r#""search""#);
-        let body = self.http.post(searches).await?;
+        let body = self.post(searches).await?;
         let reads = blocking(move || reads(&body)).await??;
-        let body = self.http.post(reads).await?;
+        let body = self.post(reads).await?;
         blocking(move || {
             let mut responses = responses(&body)?;
             responses.retain(|response| response["status"] == 200);
@@ -136,9 +165,15 @@ impl Jolokia {
         .await?
     }
 
-    async fn list(&self) -> Result<Infos, Failure> {
-        let body = self.http.post(r#"{"type":"list"}"#.to_owned()).await?;
-        blocking(move || infos(&body)).await?
+    async fn list(&self) -> Result<(), Failure> {
+        let body = self.post(r#"{"type":"list"}"#.to_owned()).await?;
+        let infos_bytes = body.len() * INFOS_GROWTH;
+        let infos = blocking(move || infos(&body)).await??;
+
+        let mut state = self.state();
+        state.infos = infos;
+        state.infos_bytes = infos_bytes;
+        Ok(())
     }
 
     fn state(&self) -> parking_lot::MutexGuard<'_, State> {
@@ -159,7 +194,20 @@ impl State {
         needed
     }
 
-    fn apply(&mut self, beans: Beans) -> Vec<exposition::Family> {
+    fn clear_caches(&mut self) {
+        self.rules.clear_cache();
+        self.selection.retain(&[]);
+        self.infos = Infos::new();
+        self.infos_bytes = 0;
+        // The descriptions can change types and names, so the next scrape must not do without them.
+        self.listed = None;
+    }
+
+    fn apply(
+        &mut self,
+        beans: Beans,
+        account: &Account,
+    ) -> Result<Vec<exposition::Family>, Evicted> {
         let details = JvmDetails {
             properties: runtime_properties(&beans).unwrap_or_default(),
             ..JvmDetails::default()
@@ -189,9 +237,13 @@ impl State {
             let pairs: Vec<(&AttributeInfo, &Value)> =
                 pairs.iter().map(|(info, value)| (info, value)).collect();
             scrape.bean(&name, &pairs);
+
+            let mut usage = Usage::of_rules(scrape.size());
+            usage.kept += self.infos_bytes;
+            account.charge_blocking(usage)?;
         }
         scrape.jvm_details(&details);
-        scrape.finish()
+        Ok(scrape.finish())
     }
 }
 

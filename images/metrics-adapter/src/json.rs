@@ -19,7 +19,8 @@ use statsd::mapping::{Action, Mapping, MetricType};
 use tracing::debug;
 
 use crate::config::JsonConfig;
-use crate::http_source::HttpSource;
+use crate::http_source::{BodyCost, HttpSource};
+use crate::memory::{Account, Usage};
 use crate::scrape::{Failure, Scraped, blocking};
 
 #[cfg(test)]
@@ -31,6 +32,13 @@ pub const DEPTH_MAX: usize = 32;
 pub const PATH_BYTES_MAX: usize = 1024;
 /// Maximum number of numbers of a document.
 pub const NUMBERS_MAX: usize = 200_000;
+/// Removing invalid numbers copies the document.
+const GROWTH: usize = 2;
+/// Estimated memory of a metric without its name, help and series.
+const FAMILY_USAGE: Usage = Usage {
+    kept: 128,
+    transient: 512,
+};
 /// Help of a metric that no rule gives one.
 const HELP: &str = "Number from a JSON document";
 
@@ -39,6 +47,7 @@ const HELP: &str = "Number from a JSON document";
 pub struct Json {
     http: HttpSource,
     config: Arc<JsonConfig>,
+    account: Arc<Account>,
 }
 
 // === impl Json ===
@@ -48,10 +57,15 @@ impl Json {
     ///
     /// # Errors
     /// The HTTP client cannot be created.
-    pub fn new(config: &JsonConfig, body_bytes_max: usize) -> anyhow::Result<Self> {
+    pub(crate) fn new(
+        config: &JsonConfig,
+        body_bytes_max: usize,
+        account: Arc<Account>,
+    ) -> anyhow::Result<Self> {
         Ok(Self {
             http: HttpSource::new(&config.remote, body_bytes_max)?,
             config: Arc::new(config.clone()),
+            account,
         })
     }
 
@@ -60,10 +74,23 @@ impl Json {
     /// # Errors
     /// Fails if the server does not respond, or if its response is not a usable JSON document.
     pub async fn scrape(&self) -> Result<Scraped, Failure> {
-        let body = self.http.get().await?;
+        let cost = BodyCost {
+            account: &self.account,
+            growth: GROWTH,
+        };
+        let body = self.http.get(cost).await?;
+        let account = Arc::clone(&self.account);
         let config = Arc::clone(&self.config);
         // Parsing a large document would delay other tasks.
-        let parse = move || families(&body, &config.prefix, &config.mapping, config.strict);
+        let parse = move || {
+            families(
+                &body,
+                &config.prefix,
+                &config.mapping,
+                config.strict,
+                &account,
+            )
+        };
         let families = blocking(parse).await??;
         Ok(Scraped {
             page: None,
@@ -76,15 +103,24 @@ impl Json {
 /// Returns the metrics of a document, sorted by name.
 ///
 /// # Errors
-/// The document is not valid JSON.
-pub fn families(
+/// The document is not valid JSON, or its metrics do not fit into memory.
+fn families(
     document: &[u8],
     prefix: &str,
     mapping: &Mapping,
     strict: bool,
+    account: &Account,
 ) -> Result<Vec<Family>, Failure> {
     let mut found: BTreeMap<String, (String, BTreeMap<Labels, f64>)> = BTreeMap::new();
+    let mut usage = Usage {
+        kept: 0,
+        transient: document.len(),
+    };
+    let mut charged = Ok(());
     let left_out = numbers(document, prefix, &mut |path, value| {
+        if charged.is_err() {
+            return;
+        }
         let mapped = mapping.find(path, MetricType::Gauge);
         let (name, labels, settings) = match &mapped {
             Some(mapped) if mapped.rule.action == Action::Drop => return,
@@ -103,20 +139,26 @@ pub fn families(
             .partition(|(name, _)| settings.drop_labels.iter().any(|label| label == name));
 
         let help = settings.help.as_deref().unwrap_or(HELP);
-        let (_, samples) = found
-            .entry(name)
-            .or_insert_with(|| (help.to_owned(), BTreeMap::new()));
+        let name_bytes = name.len();
+        let (_, samples) = found.entry(name).or_insert_with(|| {
+            usage = usage + FAMILY_USAGE;
+            usage.kept += name_bytes + help.len();
+            (help.to_owned(), BTreeMap::new())
+        });
         let value = value * settings.scale.unwrap_or(1.0);
         // If two numbers get the same name and labels, the first one is used, unless they are to be added up.
         match samples.entry(Labels::new(kept)) {
             Entry::Vacant(entry) => {
+                usage = usage + Usage::of_series(1, name_bytes, entry.key().as_str().len());
                 entry.insert(value);
             }
             Entry::Occupied(mut sum) if !dropped.is_empty() => *sum.get_mut() += value,
             Entry::Occupied(_) => {}
         }
+        charged = account.charge_blocking(usage);
     })
     .map_err(|error| Failure(format!("the response is not valid JSON: {error}")))?;
+    charged?;
     if left_out > 0 {
         debug!(
             left_out,

@@ -1,19 +1,27 @@
-//! Keeps the pages of Prometheus inputs within the container's memory limit, by evicting the largest one.
+//! Keeps all pulled inputs within the container's memory limit, by evicting the largest one.
 //!
 //! Each page lives in a [`Slot`], from its first byte until the last response has used it. Its memory is estimated and
 //! not measured, because the allocator keeps freed memory, which would evict pages long after a peak. But a large
 //! response cannot reuse that memory, so it must fit beside the measured size of the process.
 //!
+//! The other types of input have their slots through an [`Account`].
+//!
 //! Parsing and rendering borrow pages, so an eviction would free nothing meanwhile. All three need the [`Turn`].
+
+mod account;
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Weak};
 use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
+use exposition::Family;
 use exposition::source::Source;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+
+use account::Release;
+pub(crate) use account::{Account, Usage};
 
 /// Memory of the idle process.
 const BASE_BYTES: usize = 4 << 20;
@@ -32,17 +40,18 @@ pub(crate) static BUDGET: LazyLock<Budget> = LazyLock::new(|| {
     }
 });
 
+/// Error: an input was dropped to stay within the memory limit.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the pages of all sources do not fit into the container's memory limit, and this is the largest one"
 )]
-pub(crate) struct Evicted;
+pub struct Evicted;
 
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
     limit_bytes: Option<usize>,
     slots: Mutex<Vec<Weak<Slot>>>,
-    other_inputs_bytes: AtomicUsize,
+    pushed_bytes: AtomicUsize,
     unsent_bytes: watch::Sender<usize>,
     turn: tokio::sync::Mutex<()>,
     /// The number of evicted pages, and the input of the last one.
@@ -55,18 +64,24 @@ pub(crate) struct Turn<'a> {
     _guard: Option<tokio::sync::MutexGuard<'a, ()>>,
 }
 
-/// The page of one scrape.
+/// The page of one scrape, or the last result of an input of another type.
 #[derive(Debug)]
 pub struct Slot {
     input: String,
     /// `None` after an eviction.
     content: Mutex<Option<Content>>,
+    release: Arc<Release>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Content {
     pub(crate) body: Vec<u8>,
     pub(crate) page: Arc<Source>,
+    /// The result of an input that has no page.
+    pub(crate) families: Arc<Vec<Family>>,
+    /// The size that such an input is known to reach. Without it, a large input that starts again after its eviction
+    /// would look small, and displace the others in each scrape.
+    known_bytes: usize,
     /// The length of the body, as far as it is known.
     pub(crate) length: usize,
     /// The memory for the body while it is received or parsed, and then for its connection.
@@ -84,7 +99,12 @@ struct Unsent(&'static Budget, Bytes);
 
 impl Budget {
     pub(crate) fn slot(&self, input: &str) -> Arc<Slot> {
+        self.slot_with_release(input, Arc::default())
+    }
+
+    fn slot_with_release(&self, input: &str, release: Arc<Release>) -> Arc<Slot> {
         let slot = Arc::new(Slot {
+            release,
             input: input.to_owned(),
             content: Mutex::new(Some(Content::default())),
         });
@@ -112,8 +132,19 @@ impl Budget {
         }
     }
 
-    pub(crate) fn set_other_inputs_bytes(&self, bytes: usize) {
-        self.other_inputs_bytes.store(bytes, Relaxed);
+    /// Like [`Budget::make_room`], for a thread that may block.
+    fn make_room_blocking(&self) {
+        if self.victim().is_some() {
+            let turn = Turn {
+                budget: self,
+                _guard: Some(self.turn.blocking_lock()),
+            };
+            turn.make_room();
+        }
+    }
+
+    pub(crate) fn set_pushed_bytes(&self, bytes: usize) {
+        self.pushed_bytes.store(bytes, Relaxed);
     }
 
     pub(crate) fn count_until_sent(&'static self, body: Bytes) -> Bytes {
@@ -128,8 +159,7 @@ impl Budget {
     /// The largest page, if all pages need too much.
     fn victim(&self) -> Option<Arc<Slot>> {
         let limit = self.limit_bytes?;
-        let taken =
-            BASE_BYTES + self.other_inputs_bytes.load(Relaxed) + *self.unsent_bytes.borrow();
+        let taken = BASE_BYTES + self.pushed_bytes.load(Relaxed) + *self.unsent_bytes.borrow();
         // A quarter is left for the allocator and for socket buffers. Small pages always have room.
         let room = (limit / 4 * 3).saturating_sub(taken).max(limit / 16);
 
@@ -138,7 +168,7 @@ impl Budget {
     }
 }
 
-/// The largest page, unless all fit into `room`. Names break a tie, so that each scrape loses the same input.
+/// The largest page, unless all fit into `room`. Names break a tie.
 fn largest_beyond(
     room: usize,
     slots: &[Arc<Slot>],
@@ -148,7 +178,7 @@ fn largest_beyond(
     if needed <= room {
         return None;
     }
-    let size = |slot: &Slot| slot.with(|it| it.page_bytes.max(it.length * GROWTH)).ok();
+    let size = |slot: &Slot| slot.with(|it| it.expected_bytes()).ok();
     slots
         .iter()
         .max_by_key(|slot| (size(slot), &slot.input))
@@ -203,6 +233,7 @@ impl Turn<'_> {
 
     fn evict(&self, slot: &Slot) {
         *slot.content.lock() = None;
+        slot.release.run();
         let mut evictions = self.budget.evictions.lock();
         *evictions = (evictions.0 + 1, slot.input.clone());
     }
@@ -214,11 +245,22 @@ impl Slot {
     pub(crate) fn with<T>(&self, action: impl FnOnce(&mut Content) -> T) -> Result<T, Evicted> {
         self.content.lock().as_mut().map(action).ok_or(Evicted)
     }
+
+    fn ensure_kept(&self) -> Result<(), Evicted> {
+        self.with(|_| ())
+    }
 }
 
 // === impl Content ===
 
 impl Content {
+    /// The size by which the largest input is chosen.
+    fn expected_bytes(&self) -> usize {
+        self.page_bytes
+            .max(self.length * GROWTH)
+            .max(self.known_bytes)
+    }
+
     /// Accounts for a body of at least this length. The allocator may keep its memory, so it counts twice.
     pub(crate) fn expect_length(&mut self, length: usize) {
         self.length = self.length.max(length);
@@ -271,7 +313,7 @@ mod tests {
         assert_eq!(survivors(&budget, &[16, 1]).await, [16, 1]);
         assert_eq!(budget.evictions(), (2, "16".to_owned()));
 
-        budget.set_other_inputs_bytes(60 << 20);
+        budget.set_pushed_bytes(60 << 20);
         assert_eq!(survivors(&budget, &[8, 1]).await, [1]);
         assert_eq!(survivors(&Budget::default(), &[1 << 20]).await, [1 << 20]);
     }

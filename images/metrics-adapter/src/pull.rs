@@ -36,11 +36,12 @@ use tracing::{debug, info, warn};
 
 pub(crate) use self::pod::Sidecars;
 use crate::config::{PullLimits, PulledConfig, size};
-use crate::memory::{Evicted, Slot};
+use crate::memory::{Account, Evicted, Slot};
 use crate::scrape::{Failure, Scraped};
 pub use close::close;
 pub use probes::{ProbeError, Probes};
 use replicas::Host;
+pub(crate) use replicas::REPLICAS_MAX;
 pub use snapshot::{Snapshot, merge};
 use source::Source;
 use waiting::Waiting;
@@ -73,9 +74,18 @@ pub struct Deadlines {
 /// The last good result.
 #[derive(Clone, Debug)]
 struct LastSuccess {
-    families: Arc<Vec<Family>>,
+    /// The slot with the metrics. `None` for a page, which is not kept.
+    families: Option<Arc<Slot>>,
     has_data: bool,
     at: Instant,
+}
+
+/// A successful scrape.
+#[derive(Debug)]
+struct Stored {
+    /// `None` for a sidecar that shows no page.
+    slot: Option<Arc<Slot>>,
+    rules: RuleCounters,
 }
 
 #[derive(Debug, Default)]
@@ -142,6 +152,8 @@ pub struct Pulled {
     config: PulledConfig,
     limits: PullLimits,
     source: Source,
+    /// The memory of any input but a Prometheus input, whose pages count by themselves.
+    account: Arc<Account>,
     /// `None` if the addresses of the input do not matter.
     host: Option<Host>,
     /// A replica shares the counters of its input, but fails on its own.
@@ -190,13 +202,15 @@ impl Pulled {
         limits: PullLimits,
         context: InputContext,
     ) -> anyhow::Result<Arc<Self>> {
-        let source = Source::new(&config, &limits)?;
+        let account = Account::new(&config.title());
+        let source = Source::new(&config, &limits, &account)?;
         Ok(Arc::new(Self {
             host: Host::of(&config),
             replica_outcomes: config.replica().map(|_| Outcomes::default()),
             config,
             limits,
             source,
+            account,
             state: NamedMutex::new("pulled inputs", State::default()),
             ended: watch::Sender::new(0),
             waiting: watch::Sender::new(0),
@@ -260,13 +274,6 @@ impl Pulled {
         self.state().good.as_ref().is_some_and(|good| good.has_data)
     }
 
-    /// The number of series in the last good result, unless it is a page.
-    pub(crate) fn kept_series(&self) -> usize {
-        let state = self.state();
-        let families = state.good.iter().flat_map(|good| good.families.iter());
-        families.map(|family| family.samples.len()).sum()
-    }
-
     /// Whether no scrape has run for this long.
     #[must_use]
     pub fn is_idle_for(&self, duration: Duration) -> bool {
@@ -306,7 +313,7 @@ impl Pulled {
             }
         }
         let state = self.state();
-        let good = state.good.clone().map(|good| good.families);
+        let good = state.good.clone().and_then(|good| good.families);
         Some(match state.last.clone() {
             Some((Ok(()), _)) => self.snapshot(&state, good, Ok(())),
             Some((Err(error), _)) => self.snapshot(&state, None, Err(error)),
@@ -339,20 +346,20 @@ impl Pulled {
             );
         };
         self.counters().stale.fetch_add(1, Ordering::Relaxed);
-        self.snapshot(&state, Some(good.families), Ok(()))
+        self.snapshot(&state, good.families, Ok(()))
     }
 
     fn snapshot(
         &self,
         state: &State,
-        families: Option<Arc<Vec<Family>>>,
+        families: Option<Arc<Slot>>,
         result: Result<(), Failure>,
     ) -> Snapshot {
         Snapshot {
             input: self.name().to_owned(),
             is_replica: self.replica_outcomes.is_some(),
-            page: state.page.clone().filter(|_| result.is_ok()),
-            families: families.unwrap_or_default(),
+            slot: families.or(state.page.clone()).filter(|_| result.is_ok()),
+            families: Arc::default(),
             labels: self.config.labels.clone(),
             jmx: self.source.is_jmx().then(|| snapshot::JmxScrapeStats {
                 duration: state
@@ -445,6 +452,7 @@ impl Pulled {
         permit: Option<OwnedSemaphorePermit>,
     ) {
         let start = Instant::now();
+        self.account.begin();
         let absence = self.state().absence.clone();
         let mut scrape = std::pin::pin!(async {
             match absence {
@@ -465,6 +473,7 @@ impl Pulled {
                 }
             }
         };
+        let result = result.and_then(|scraped| self.store(scraped));
         match &result {
             Ok(_) => self.outcomes().succeed(),
             Err(_) if is_failure_counted => {}
@@ -477,6 +486,19 @@ impl Pulled {
         self.ended.send_replace(number);
     }
 
+    /// Hands the metrics of a scrape to the memory guard, which has those of a page already.
+    fn store(&self, scraped: Scraped) -> Result<Stored, Failure> {
+        let slot = if self.config.kind.is_prometheus() {
+            scraped.page
+        } else {
+            Some(self.account.store(self.limited(scraped.families))?)
+        };
+        Ok(Stored {
+            slot,
+            rules: scraped.rules,
+        })
+    }
+
     /// Frees the page unless a request waits for it, because no later request can use it.
     fn release_page(&self) {
         if *self.waiting.borrow() == 0 {
@@ -484,7 +506,7 @@ impl Pulled {
         }
     }
 
-    /// Shows the input as failing, because its page was evicted after the scrape.
+    /// Shows the input as failing, because its result was evicted after the scrape.
     pub(crate) fn report_eviction(&self) {
         let mut state = self.state();
         if std::mem::replace(&mut state.was_evicted, true) {
@@ -529,28 +551,28 @@ impl Pulled {
     }
 
     /// Stores and logs the result of a scrape, and lets the next one start.
-    fn finish(&self, result: Result<Scraped, Failure>, took: Duration) {
+    fn finish(&self, result: Result<Stored, Failure>, took: Duration) {
         let input = self.name();
         let mut state = self.state();
         let result = match result {
-            Ok(scraped) => {
-                let families = self.limited(scraped.families);
-                let mut has_data = !families.is_empty();
-                if let Some(slot) = &scraped.page
-                    && let Ok(page) = slot.with(|it| Arc::clone(&it.page))
-                {
-                    has_data = !page.is_empty();
-                    self.counters()
-                        .dropped
-                        .fetch_add(page.dropped, Ordering::Relaxed);
+            Ok(Stored { slot, rules }) => {
+                let mut has_data = false;
+                if let Some(slot) = &slot {
+                    // An eviction shows when the response is written.
+                    let _ = slot.with(|it| {
+                        has_data = !it.page.is_empty() || !it.families.is_empty();
+                        let dropped = &self.counters().dropped;
+                        dropped.fetch_add(it.page.dropped, Ordering::Relaxed);
+                    });
                 }
+                let is_page = self.config.kind.is_prometheus();
                 state.good = Some(LastSuccess {
-                    families: Arc::new(families),
+                    families: slot.clone().filter(|_| !is_page),
                     has_data,
                     at: Instant::now(),
                 });
-                state.page = scraped.page;
-                state.rules = scraped.rules;
+                state.page = slot.filter(|_| is_page);
+                state.rules = rules;
                 // This page may be evicted like the previous one, so it is no recovery yet.
                 if !std::mem::take(&mut state.was_evicted) {
                     state.logged_reasons.clear();

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use anyhow::Context;
 use management::Drain;
 
-use crate::pull;
+use crate::pull::{self, Pulled};
 use crate::state::AppState;
 
 /// The work that the management interface pauses and drains.
@@ -34,7 +34,7 @@ impl Drain for Work {
         }
         let live = self.app.live();
         let mut inputs = live.probes.sessions();
-        inputs.extend(live.pulled.iter().cloned());
+        inputs.extend(live.pulled.iter().flat_map(Pulled::members));
         pull::close(&inputs);
     }
 

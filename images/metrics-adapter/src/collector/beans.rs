@@ -12,6 +12,8 @@ use places::AttributeIndex;
 use jmx::session::{BeanRequest, Session, SessionError};
 use jmx::{AttributeInfo, ObjectName, Value};
 
+use crate::memory::Usage;
+
 /// At each scrape, the attributes of one bean in this many are read again.
 const REFRESH_SHARE: u64 = 200;
 
@@ -23,6 +25,12 @@ const INFOS_BYTES_MAX: usize = 256 << 20;
 
 /// Maximum number of lists that are compared with a new one, see [`Shared`].
 const SHARED_MAX: usize = 32;
+
+/// Estimated memory of a known bean, without its name and attributes.
+const BEAN_BYTES: usize = 256;
+
+/// Estimated memory of a value that an additional connection has read ahead.
+const VALUE_BYTES: usize = 64;
 
 /// Receives the attributes of a bean.
 pub(super) type OnBean<'a> = dyn FnMut(&ObjectName, &[(&AttributeInfo, &Value)]) + 'a;
@@ -85,8 +93,19 @@ impl Beans {
     }
 
     pub(super) fn clear(&mut self) {
-        self.known.clear();
-        self.names.clear();
+        self.known = HashMap::new();
+        self.names = Vec::new();
+    }
+
+    /// The memory for knowing these beans and for reading their values.
+    pub(super) fn usage(&self) -> Usage {
+        let mut usage = Usage::default();
+        for (name, bean) in &self.known {
+            let bean_bytes = BEAN_BYTES + 2 * name.as_str().len();
+            usage.kept += bean_bytes + bean.bytes / Arc::strong_count(&bean.infos);
+            usage.transient += bean_bytes + bean.wanted.len() * VALUE_BYTES;
+        }
+        usage
     }
 
     /// Queries the names of beans, and lists the attributes of beans that are new or due.

@@ -166,7 +166,10 @@ fn a_closed_connection_is_reopened_once() {
     }
     // The fourth meets two; the fifth is well again.
     let error = collector.scrape(soon()).unwrap_err();
-    assert!(matches!(&error, SessionError::Io { .. }), "{error}");
+    assert!(
+        matches!(&error, ScrapeError::Session(SessionError::Io { .. })),
+        "{error}"
+    );
     collector.scrape(soon()).unwrap();
     collector.heartbeat(soon());
     assert_eq!(fake.calls(methods::GET_DEFAULT_DOMAIN).len(), 1);
@@ -289,7 +292,10 @@ fn bean_infos_of_a_failed_scrape_are_kept_until_the_jvm_restarts() {
     let mut collector = collector(&fake, "");
     let deadline = Instant::now() + Duration::from_millis(300);
     let error = collector.scrape(deadline).unwrap_err();
-    assert!(matches!(error, SessionError::Deadline), "{error}");
+    assert!(
+        matches!(error, ScrapeError::Session(SessionError::Deadline)),
+        "{error}"
+    );
     assert_eq!(read(&mut collector), ["a:n=1: X", "a:n=2: X", "a:n=3: X"]);
     assert_eq!((infos_of(&fake, "a:n=1"), infos_of(&fake, "a:n=3")), (1, 2));
 

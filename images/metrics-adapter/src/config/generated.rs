@@ -7,7 +7,7 @@ use serde_json::json;
 use super::command;
 use super::keys::inputs::{
     AttachKeys, GraphiteKeys, HttpKeys, JmxKeys, JsonKeys, ListenKeys, LoginKeys, PulledKeys,
-    RulesKeys, StatsdKeys, TargetKeys, UrlKeys,
+    ReplicaKeys, RulesKeys, StatsdKeys, TargetKeys, UrlKeys,
 };
 use super::keys::{ClientAuthKeys, FileKeys, TlsKeys};
 use super::native::LIMITS;
@@ -39,6 +39,7 @@ fn generated_files_are_current() {
         .and::<JmxKeys>()
         .and::<AttachKeys>()
         .and::<UrlKeys>()
+        .and::<ReplicaKeys>()
         .and::<HttpKeys>()
         .and::<JsonKeys>()
         .assert_current(IMAGE.name, "pulled-keys");

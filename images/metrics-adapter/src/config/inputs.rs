@@ -20,7 +20,7 @@ use super::keys::inputs::{
     TargetKeys,
 };
 use super::pulled::{JsonConfig, ModuleConfig, PulledConfig, PulledKind};
-use super::remote::{Addressing, RemoteKind, credentials, remote};
+use super::remote::{Addressing, RemoteKind, addressing, credentials, remote};
 use super::{Args, Fingerprint, jmx, mapping, web};
 
 /// An input that is pulled.
@@ -70,7 +70,17 @@ fn kind_of(
         PulledSource::Jmx => {
             let (path, rules) = rules(at, args, env)?;
             let target = jmx_target(at, &path, &rules, env, remote_kind)?;
-            Ok(PulledKind::Jmx { target, rules })
+            let addressing = addressing(at, remote_kind)?;
+            if addressing == Addressing::Replicas && target.stub.is_some() {
+                return Err(at.at("replicas").error(
+                    "an address with a stub leads to only one JVM: give the target as HOST:PORT",
+                ));
+            }
+            Ok(PulledKind::Jmx {
+                target,
+                addressing,
+                rules,
+            })
         }
         PulledSource::Attach => {
             let (_, rules) = rules(at, args, env)?;

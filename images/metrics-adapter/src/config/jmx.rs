@@ -59,6 +59,7 @@ pub(super) fn load(
         fingerprint: Fingerprint::of_rules(path, &rules, env),
         kind: PulledKind::Jmx {
             target,
+            addressing: super::Addressing::Unstated,
             rules: Arc::new(rules),
         },
     };

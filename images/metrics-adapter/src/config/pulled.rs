@@ -37,6 +37,8 @@ pub enum PulledKind {
     Jmx {
         /// The JVM's address and credentials.
         target: Target,
+        /// Whether the addresses of the target's host are separate JVMs.
+        addressing: Addressing,
         /// Rules file, which selects beans and names metrics.
         rules: Arc<JmxConfig>,
     },
@@ -120,11 +122,21 @@ impl PulledConfig {
         replica
             .labels
             .push((REPLICA.to_owned(), address.ip().to_string()));
-        if let PulledKind::Jolokia { remote, .. }
-        | PulledKind::Prometheus { remote, .. }
-        | PulledKind::Json(JsonConfig { remote, .. }) = &mut replica.kind
-        {
-            remote.addressing = Addressing::Replica(address);
+        match &mut replica.kind {
+            PulledKind::Jmx {
+                target, addressing, ..
+            } => {
+                *addressing = Addressing::Replica(address);
+                target.host = address.ip().to_string();
+                // Replicas often advertise the name of their service, which leads to any of them.
+                target.advertised_host = false;
+            }
+            PulledKind::Jolokia { remote, .. }
+            | PulledKind::Prometheus { remote, .. }
+            | PulledKind::Json(JsonConfig { remote, .. }) => {
+                remote.addressing = Addressing::Replica(address);
+            }
+            PulledKind::Attach { .. } => {}
         }
         replica
     }
@@ -180,18 +192,27 @@ impl PulledKind {
         )
     }
 
-    /// The endpoint of an input over HTTP.
-    pub(crate) fn remote(&self) -> Option<&Remote> {
+    /// The `host:port` that the input connects to. `None` if it names one process in another way.
+    pub(crate) fn authority(&self) -> Option<String> {
         match self {
-            Self::Jolokia { remote, .. } | Self::Prometheus { remote, .. } => Some(remote),
-            Self::Json(json) => Some(&json.remote),
-            Self::Jmx { .. } | Self::Attach { .. } => None,
+            Self::Jolokia { remote, .. } | Self::Prometheus { remote, .. } => remote.authority(),
+            Self::Json(json) => json.remote.authority(),
+            Self::Attach { .. } => None,
+            Self::Jmx { target, .. } if target.stub.is_some() || target.host.is_empty() => None,
+            Self::Jmx { target, .. } if target.host.contains(':') => {
+                Some(format!("[{}]:{}", target.host, target.port))
+            }
+            Self::Jmx { target, .. } => Some(format!("{}:{}", target.host, target.port)),
         }
     }
 
     pub(crate) fn addressing(&self) -> Addressing {
-        self.remote()
-            .map_or(Addressing::OneServer, |remote| remote.addressing)
+        match self {
+            Self::Jolokia { remote, .. } | Self::Prometheus { remote, .. } => remote.addressing,
+            Self::Json(json) => json.remote.addressing,
+            Self::Jmx { addressing, .. } => *addressing,
+            Self::Attach { .. } => Addressing::OneServer,
+        }
     }
 
     /// The remedy that the status shows for a failed scrape.

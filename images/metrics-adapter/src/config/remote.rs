@@ -8,7 +8,7 @@ use management::settings::Field;
 use management::settings::yaml::Key;
 use management::{ConfigError, Environment, Secret};
 
-use super::keys::inputs::{HttpKeys, LoginKeys, PathKeys, UrlKeys};
+use super::keys::inputs::{HttpKeys, LoginKeys, PathKeys, ReplicaKeys, UrlKeys};
 use super::web;
 
 /// An HTTP endpoint that is scraped.
@@ -25,7 +25,7 @@ pub struct Remote {
     pub addressing: Addressing,
 }
 
-/// Whether the addresses of a URL's host are separate replicas.
+/// Whether the addresses of an input's host are separate replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Addressing {
     /// The configuration does not say. Any address is used.
@@ -79,21 +79,31 @@ impl Remote {
     }
 }
 
+/// Reads the key `replicas`. A target of `/probe` is always one server.
+pub(super) fn addressing(
+    at: &Field<'_>,
+    remote_kind: RemoteKind,
+) -> Result<Addressing, ConfigError> {
+    if remote_kind == RemoteKind::Module {
+        return Ok(Addressing::OneServer);
+    }
+    Ok(match at.deserialize::<ReplicaKeys>()?.replicas {
+        None => Addressing::Unstated,
+        Some(false) => Addressing::OneServer,
+        Some(true) => Addressing::Replicas,
+    })
+}
+
 /// Reads the URL of an input, and the settings of its requests.
 pub(super) fn remote(
     at: &Field<'_>,
     env: &dyn Environment,
     remote_kind: RemoteKind,
 ) -> Result<Remote, ConfigError> {
-    let mut addressing = Addressing::OneServer;
+    let addressing = addressing(at, remote_kind)?;
     let url = match remote_kind {
         RemoteKind::Input => {
-            let UrlKeys { url, replicas } = at.deserialize()?;
-            addressing = match replicas {
-                None => Addressing::Unstated,
-                Some(false) => Addressing::OneServer,
-                Some(true) => Addressing::Replicas,
-            };
+            let UrlKeys { url } = at.deserialize()?;
             let url = url.ok_or_else(|| {
                 at.error("url is missing: expected the http or https address to read from")
             })?;

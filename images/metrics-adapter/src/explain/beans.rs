@@ -26,7 +26,7 @@ pub(super) fn explain(input: &PulledConfig, out: &mut impl Write) -> anyhow::Res
                  file: add the address of the JVM's JMX port, such as `hostPort: localhost:9999`"
             );
         }
-        PulledKind::Jmx { target, rules } => (target.clone(), rules),
+        PulledKind::Jmx { target, rules, .. } => (target.clone(), rules),
         PulledKind::Attach { process, rules } => {
             let url = attach::attach(process, end)?.url;
             (Target::from_url(&url)?, rules)

@@ -198,6 +198,11 @@ impl Core {
         self.counters.non_ascii_replaced > 0
     }
 
+    /// The number of statsd and Graphite lines since the start.
+    pub(super) fn lines(&self) -> u64 {
+        self.counters.lines + self.counters.graphite_lines
+    }
+
     /// Counts a batch of datagrams.
     pub(super) fn begin(&mut self) {
         self.counters.batches += 1;

@@ -119,7 +119,7 @@ fn rules_name_and_label_and_drop() {
     let document =
         br#"{"queue": {"in": {"depth": 3}, "out": {"depth": 4}}, "secret": {"x": 1}, "up": true}"#;
     let shown = |strict| {
-        let families = families(document, "", &mapping, strict).unwrap();
+        let families = families(document, "", &mapping, strict, &Account::new("test")).unwrap();
         let one = |family: &Family| {
             let samples: Vec<String> = family
                 .samples
@@ -146,7 +146,14 @@ mappings: [{match: nodes.*.jobs, name: jobs, labels: {node: $1}}]";
     let mapping = Mapping::parse("map.yml".as_ref(), text).unwrap();
     let document = r#"{"nodes": {"a": {"jobs": 2}, "b": {"jobs": 3}}, "ä": 1, "ö": 7}"#;
 
-    let families = families(document.as_bytes(), "", &mapping, false).unwrap();
+    let families = families(
+        document.as_bytes(),
+        "",
+        &mapping,
+        false,
+        &Account::new("test"),
+    )
+    .unwrap();
     let found: Vec<_> = families
         .iter()
         .map(|it| (&*it.name, it.samples[0].1))

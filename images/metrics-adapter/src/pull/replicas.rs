@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use anyhow::{Context, ensure};
 use parking_lot::Mutex;
@@ -12,29 +12,34 @@ use super::{Deadlines, Pulled};
 use crate::config::{Addressing, PulledConfig};
 use crate::scrape::Failure;
 
-const REPLICAS_MAX: usize = 256;
+/// Maximum number of replicas per input.
+pub(crate) const REPLICAS_MAX: usize = 256;
 
 type Replicas = BTreeMap<SocketAddr, Arc<Pulled>>;
 
-/// The host in the URL of an input.
+/// The host in the URL or JMX address of an input.
 #[derive(Debug)]
 pub(super) struct Host {
     name: Arc<Name>,
     /// Empty without `replicas: true`.
     replicas: Mutex<Replicas>,
+    /// The replicas, and former ones whose scrape still runs. A blocked JVM that leaves DNS and returns must not get
+    /// a second scrape, which would block another of its threads.
+    known: Mutex<BTreeMap<SocketAddr, Weak<Pulled>>>,
 }
 
 impl Host {
     pub(super) fn of(config: &PulledConfig) -> Option<Self> {
-        let remote = config.kind.remote()?;
-        let name = match remote.addressing {
-            Addressing::Unstated => Name::new(&remote.authority()?),
-            Addressing::Replicas => Name::existing(&remote.authority()?),
+        let authority = config.kind.authority()?;
+        let name = match config.kind.addressing() {
+            Addressing::Unstated => Name::new(&authority),
+            Addressing::Replicas => Name::existing(&authority),
             Addressing::OneServer | Addressing::Replica(_) => return None,
         };
         Some(Self {
             name,
             replicas: Mutex::default(),
+            known: Mutex::default(),
         })
     }
 }
@@ -83,16 +88,19 @@ impl Pulled {
             "{name} has more than {REPLICAS_MAX} addresses; let Prometheus scrape them directly"
         );
 
-        let known = host.replicas.lock();
+        let mut known = host.known.lock();
+        known.retain(|_, replica| replica.strong_count() > 0);
         let mut replicas = Replicas::new();
         for address in addresses {
-            let replica = match known.get(&address) {
-                Some(replica) => Arc::clone(replica),
-                None => Self::new(
-                    self.config.replica_at(address),
-                    self.limits,
-                    self.context.clone(),
-                )?,
+            let replica = match known.get(&address).and_then(Weak::upgrade) {
+                Some(replica) => replica,
+                None => {
+                    let config = self.config.replica_at(address);
+                    let replica = Self::new(config, self.limits, self.context.clone())?;
+                    replica.keep_alive();
+                    known.insert(address, Arc::downgrade(&replica));
+                    replica
+                }
             };
             replicas.insert(address, replica);
         }

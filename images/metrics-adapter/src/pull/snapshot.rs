@@ -9,7 +9,7 @@ use exposition::labels::{self, Labels};
 use exposition::source::REPLICA;
 use exposition::{Family, Kind};
 
-use crate::memory::Slot;
+use crate::memory::{Evicted, Slot};
 use crate::scrape::Failure;
 
 /// The metrics of one input for one request. They may be stale, or empty after an error.
@@ -19,10 +19,10 @@ pub struct Snapshot {
     pub input: String,
     /// Whether the label `replica` tells this result from others of its input.
     pub is_replica: bool,
-    /// Metrics that were read.
+    /// Metrics that were read. Empty before [`Snapshot::borrow_families`].
     pub families: Arc<Vec<Family>>,
-    /// The page of a Prometheus input, which has its labels already.
-    pub page: Option<Arc<Slot>>,
+    /// The result, which can be evicted until the response is written. A page has its labels already.
+    pub slot: Option<Arc<Slot>>,
     /// Labels that tell its series from those of other inputs.
     pub labels: Vec<(String, String)>,
     /// The metrics `jmx_scrape_*`.
@@ -56,6 +56,22 @@ pub struct Conflicts {
 // === impl Snapshot ===
 
 impl Snapshot {
+    /// Takes the metrics from the slot, for writing them. If they were evicted, the scrape has failed.
+    pub(crate) fn borrow_families(&mut self) -> Result<(), Evicted> {
+        let Some(slot) = &self.slot else {
+            return Ok(());
+        };
+        let families = slot.with(|it| Arc::clone(&it.families));
+        if families.is_err() {
+            self.error = Some(Evicted.into());
+            if let Some(stats) = &mut self.jmx {
+                stats.error = true;
+            }
+        }
+        self.families = families?;
+        Ok(())
+    }
+
     /// The families of the scrape itself.
     #[must_use]
     pub fn scrape_metrics(&self) -> Vec<Family> {

@@ -12,6 +12,7 @@ use crate::collector::Collector;
 use crate::config::{PullLimits, PulledConfig, PulledKind, size};
 use crate::jolokia::Jolokia;
 use crate::json::Json;
+use crate::memory::Account;
 use crate::prometheus::Prometheus;
 use crate::scrape::{Failure, Scraped, blocking};
 
@@ -25,6 +26,7 @@ pub(super) struct Attached {
     rules: Arc<JmxConfig>,
     collector: Option<Collector>,
     backoff: SignalBackoff,
+    account: Arc<Account>,
 }
 
 /// A JVM that is read over JMX.
@@ -46,12 +48,17 @@ pub(super) enum Source {
 // === impl Source ===
 
 impl Source {
-    pub(super) fn new(config: &PulledConfig, limits: &PullLimits) -> anyhow::Result<Self> {
+    pub(super) fn new(
+        config: &PulledConfig,
+        limits: &PullLimits,
+        account: &Arc<Account>,
+    ) -> anyhow::Result<Self> {
         let body_bytes_max = size(limits.body_bytes_max);
         Ok(match &config.kind {
-            PulledKind::Jmx { target, rules } => {
-                let collector = Collector::new(target.clone(), rules.as_ref().clone());
-                Self::Jmx(Arc::new(Mutex::new(Jvm::Remote(collector))))
+            PulledKind::Jmx { target, rules, .. } => {
+                let collector = Collector::new(target.clone(), rules.as_ref().clone())
+                    .with_account(Arc::clone(account));
+                Self::of_jvm(Jvm::Remote(collector), account)
             }
             PulledKind::Attach { process, rules } => {
                 let attached = Attached {
@@ -59,17 +66,44 @@ impl Source {
                     rules: Arc::clone(rules),
                     collector: None,
                     backoff: SignalBackoff::default(),
+                    account: Arc::clone(account),
                 };
-                Self::Jmx(Arc::new(Mutex::new(Jvm::Attached(attached))))
+                Self::of_jvm(Jvm::Attached(attached), account)
             }
             PulledKind::Jolokia { remote, rules } => {
-                Self::Jolokia(Arc::new(Jolokia::new(remote, rules, body_bytes_max)?))
+                let jolokia = Jolokia::new(remote, rules, body_bytes_max, Arc::clone(account))?;
+                let jolokia = Arc::new(jolokia);
+                let weak = Arc::downgrade(&jolokia);
+                account.on_eviction(move || {
+                    if let Some(jolokia) = weak.upgrade() {
+                        jolokia.clear_caches();
+                    }
+                });
+                Self::Jolokia(jolokia)
             }
             PulledKind::Prometheus { remote, .. } => {
                 Self::Prometheus(Arc::new(Prometheus::new(remote, config, *limits)?))
             }
-            PulledKind::Json(json) => Self::Json(Arc::new(Json::new(json, body_bytes_max)?)),
+            PulledKind::Json(json) => Self::Json(Arc::new(Json::new(
+                json,
+                body_bytes_max,
+                Arc::clone(account),
+            )?)),
         })
+    }
+
+    fn of_jvm(jvm: Jvm, account: &Account) -> Self {
+        let jvm = Arc::new(Mutex::new(jvm));
+        let weak = Arc::downgrade(&jvm);
+        account.on_eviction(move || {
+            if let Some(jvm) = weak.upgrade()
+                && let Some(mut jvm) = jvm.try_lock()
+                && let Some(collector) = jvm.collector()
+            {
+                collector.clear_caches();
+            }
+        });
+        Self::Jmx(jvm)
     }
 
     /// Whether the input reads the beans of a JVM.
@@ -189,6 +223,9 @@ impl Attached {
                 "the JVM gave an address for its management agent that cannot be used: {error}"
             ))
         })?;
-        Ok(Collector::new(target, self.rules.as_ref().clone()).with_pid(found.pid))
+        let collector = Collector::new(target, self.rules.as_ref().clone());
+        Ok(collector
+            .with_pid(found.pid)
+            .with_account(Arc::clone(&self.account)))
     }
 }

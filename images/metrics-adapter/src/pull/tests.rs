@@ -26,7 +26,7 @@ fn snapshot(input: &str, families: Vec<Family>) -> Snapshot {
     Snapshot {
         input: input.to_owned(),
         is_replica: false,
-        page: None,
+        slot: None,
         families: Arc::new(families),
         labels,
         jmx: None,

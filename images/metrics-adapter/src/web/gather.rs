@@ -12,9 +12,6 @@ use crate::prometheus::UP;
 use crate::pull::{Deadlines, Pulled, Snapshot};
 use crate::state::{AppState, Live};
 
-/// Estimated peak memory per series of a JMX, Jolokia or JSON input.
-const PULLED_SERIES_BYTES: usize = 512;
-
 type Results = Vec<(Arc<Pulled>, Snapshot)>;
 
 /// Scrapes all sidecars, inputs and replicas at the same time. Returns the results in that order.
@@ -64,20 +61,14 @@ where
         .collect()
 }
 
-/// Keeps the pages of Prometheus inputs out of the memory that the other inputs need.
-pub(super) fn reserve_memory(app: &AppState, live: &Live) {
+/// Keeps pulled inputs out of the memory that pushed series need.
+pub(super) fn reserve_memory(app: &AppState) {
     let pushed = app
         .ingest
         .as_ref()
         .map_or(0, |it| it.registry().lock().counters().bytes);
-    let inputs = live
-        .pulled
-        .iter()
-        .flat_map(Pulled::members)
-        .chain(live.probes.sessions());
-    let series: usize = inputs.map(|input| input.kept_series()).sum();
     // Pushed series are in the registry and in the response.
-    BUDGET.set_other_inputs_bytes(2 * size(pushed) + series * PULLED_SERIES_BYTES);
+    BUDGET.set_pushed_bytes(2 * size(pushed));
 }
 
 /// Says which inputs are on this page, and which sidecars respond.
@@ -103,7 +94,7 @@ pub(super) fn up(inputs: &[Arc<Pulled>], snapshots: &[Snapshot]) -> [Family; 2] 
         if config.kind.is_sidecar() {
             sidecars.samples.push(sample.clone());
         }
-        let needs_token = config.kind.is_sidecar() && is_up && snapshot.page.is_none();
+        let needs_token = config.kind.is_sidecar() && is_up && snapshot.slot.is_none();
         if !needs_token {
             all.samples.push(sample);
         }

@@ -7,7 +7,7 @@ use exposition::{Family, Kind, Labels, Page};
 
 use super::omitted::Omitted;
 use super::render::{self, Encoding, Output};
-use super::response;
+use super::{gather, response};
 use crate::pull::{Deadlines, ProbeError};
 use crate::state::{AppState, Counters, Live};
 
@@ -27,7 +27,8 @@ pub(super) async fn respond(
     };
     let module = parameter("module").filter(|module| !module.is_empty());
     let target = parameter("target").unwrap_or_default();
-    let snapshot = match live.probes.probe(target, module, deadlines).await {
+    gather::reserve_memory(app);
+    let mut snapshot = match live.probes.probe(target, module, deadlines).await {
         Ok(snapshot) => snapshot,
         Err(error) => {
             let text = format!("{error}\n");
@@ -40,7 +41,11 @@ pub(super) async fn respond(
             return (status, text).into_response();
         }
     };
-    let good = snapshot.error.is_none();
+    let good = snapshot.borrow_families().is_ok() && snapshot.error.is_none();
+    if let Some(slot) = &snapshot.slot {
+        // Few of the targets are probed at the same time, so the others count only with the memory that they keep.
+        let _ = slot.with(|it| it.body_bytes = 0);
+    }
     let mut page = Page::new(encoding.format);
     let gauge = |name: &str, help: &str, value| Family {
         name: name.to_owned(),

@@ -17,7 +17,7 @@ use statsd::registry::Cursor;
 
 use super::gather;
 use super::omitted::Omitted;
-use crate::config::{Addressing, Mode};
+use crate::config::Mode;
 use crate::memory::BUDGET;
 use crate::metrics;
 use crate::pull::{Deadlines, Pulled, Snapshot, merge};
@@ -47,6 +47,13 @@ pub(super) struct Encoding {
 pub(super) struct Output {
     gzip: bool,
     encoder: Option<GzEncoder<Vec<u8>>>,
+}
+
+/// A response to `/metrics`.
+pub(super) struct Rendered {
+    pub(super) body: Vec<u8>,
+    /// The number of pushed lines that had arrived before their series were written.
+    pub(super) pushed_lines: u64,
 }
 
 // === impl Encoding ===
@@ -97,21 +104,21 @@ fn takes_gzip<'a>(values: impl Iterator<Item = &'a HeaderValue>) -> bool {
     named.or(any).unwrap_or(false)
 }
 
-/// Returns the response body. `names` has the metrics that the client requests, and is empty for all.
+/// Writes the response. `names` has the metrics that the client requests, and is empty for all.
 pub(super) async fn render(
     app: &AppState,
     live: &Live,
     deadlines: Deadlines,
     encoding: Encoding,
     names: Vec<String>,
-) -> Vec<u8> {
+) -> Rendered {
     let start = Instant::now();
-    gather::reserve_memory(app, live);
+    gather::reserve_memory(app);
     let (inputs, mut snapshots): (Vec<_>, Vec<_>) =
         gather::scrape(live, deadlines).await.into_iter().unzip();
     // The limit on connections also limits how many requests wait here.
     let _permit = app.renders.acquire().await;
-    let slots: Vec<_> = snapshots.iter().filter_map(|it| it.page.clone()).collect();
+    let slots: Vec<_> = snapshots.iter().filter_map(|it| it.slot.clone()).collect();
     let _turn = if slots.is_empty() {
         None
     } else {
@@ -129,16 +136,15 @@ pub(super) async fn render(
     add_sources(&mut page, &inputs, &mut snapshots, encoding);
     // The first family with a name has it. So no application can hide the metrics of the process, and no pulled input
     // those of an application.
-    let shows_up = live.inputs().iter().any(|input| {
-        let kind = &input.config().kind;
-        kind.is_prometheus() || kind.addressing() == Addressing::Replicas
-    });
-    if shows_up {
+    let has_pages = inputs.iter().any(|it| it.config().kind.is_prometheus());
+    if app.mode == Mode::Own || has_pages {
         families(&mut page, &gather::up(&inputs, &snapshots)).await;
     }
     families(&mut page, &metrics::of_exporter(app)).await;
     let before = page.left_out();
+    let mut pushed_lines = 0;
     if let Some(ingest) = &app.ingest {
+        pushed_lines = ingest.lines();
         let mut cursor = Cursor::default();
         loop {
             let done = {
@@ -167,10 +173,10 @@ pub(super) async fn render(
     app.counters
         .scrape_micros
         .fetch_add(micros, Ordering::Relaxed);
-    body
+    Rendered { body, pushed_lines }
 }
 
-/// Adds the pages of Prometheus inputs. An input whose page was evicted has failed.
+/// Borrows the results of all inputs, and adds the pages of Prometheus inputs. An input that was evicted has failed.
 fn add_sources(
     page: &mut Page,
     inputs: &[Arc<Pulled>],
@@ -178,9 +184,13 @@ fn add_sources(
     encoding: Encoding,
 ) {
     for (input, snapshot) in inputs.iter().zip(snapshots) {
-        if let Some(slot) = &snapshot.page
-            && let Err(evicted) = slot.with(|it| page.add_source(&it.page, encoding.reads_quotes))
-        {
+        let borrowed = match &snapshot.slot {
+            Some(slot) if input.config().kind.is_prometheus() => {
+                slot.with(|it| page.add_source(&it.page, encoding.reads_quotes))
+            }
+            _ => snapshot.borrow_families(),
+        };
+        if let Err(evicted) = borrowed {
             input.report_eviction();
             snapshot.error = Some(evicted.into());
         }

@@ -88,13 +88,17 @@ fn method_not_allowed(allowed: &'static str) -> Response {
 async fn metrics(app: &AppState, live: &Live, request: &Parts) -> Response {
     let deadlines = deadlines(&app.limits, &request.headers);
     let encoding = render::Encoding::of(&request.headers);
-    let names = query(request)
+    let names: Vec<_> = query(request)
         .into_iter()
         .filter(|(key, _)| key == "name[]")
         .map(|(_, name)| name)
         .collect();
-    let body = render::render(app, live, deadlines, encoding, names).await;
-    response(app, request, body, encoding)
+    let shows_all = request.method == Method::GET && names.is_empty();
+    let rendered = render::render(app, live, deadlines, encoding, names).await;
+    if shows_all && let Some(ingest) = &app.ingest {
+        ingest.set_scraped(rendered.pushed_lines);
+    }
+    response(app, request, rendered.body, encoding)
 }
 
 /// Computes how long a request waits for pull inputs.

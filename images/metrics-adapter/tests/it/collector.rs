@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use exposition::Family;
 use jmx::session::{Session, SessionError, Target};
 use jmx_rules::JmxConfig;
-use metrics_adapter::collector::Collector;
+use metrics_adapter::collector::{Collector, ScrapeError};
 use testing::free_port;
 use testing::wait::until;
 
@@ -122,14 +122,20 @@ fn scrapes_of_a_dead_or_frozen_jvm_fail_until_it_is_back() {
         let error = collector
             .scrape(Instant::now() + Duration::from_millis(200))
             .unwrap_err();
-        assert!(matches!(error, SessionError::Deadline), "{error}");
+        assert!(
+            matches!(error, ScrapeError::Session(SessionError::Deadline)),
+            "{error}"
+        );
     }
     jvm.freeze(false);
     assert_complete(&collector.scrape(soon()).unwrap());
     jvm.kill();
     for _ in 0..2 {
         let error = collector.scrape(soon()).unwrap_err();
-        assert!(matches!(error, SessionError::Io { .. }), "{error}");
+        assert!(
+            matches!(error, ScrapeError::Session(SessionError::Io { .. })),
+            "{error}"
+        );
     }
     let _jvm = launch(&jdk, &port).start();
     assert_complete(&collector.scrape(soon()).unwrap());

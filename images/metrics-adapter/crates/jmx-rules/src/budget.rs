@@ -78,6 +78,10 @@ impl Pool {
         }
     }
 
+    pub(super) fn used(&self) -> usize {
+        self.max - self.left
+    }
+
     /// Takes bytes from the pool. Returns false if there are not enough, or if an earlier request was refused.
     pub(super) fn take(&mut self, bytes: usize) -> bool {
         self.spent |= bytes > self.left;

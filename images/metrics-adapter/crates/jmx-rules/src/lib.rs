@@ -65,7 +65,7 @@ use hashbrown::{HashMap, HashSet};
 pub use config::{JmxConfig, Naming};
 pub use explain::{Explained, Explanation, RuleHit};
 pub use jvm::{JvmDetails, NativeMemory, RuntimeProperties};
-pub use scrape::Scrape;
+pub use scrape::{Scrape, ScrapeSize};
 pub use selection::Selection;
 
 use budget::Budget;
@@ -134,6 +134,13 @@ impl Rules {
     /// Begins a scrape.
     pub fn scrape(&mut self) -> Scrape<'_> {
         Scrape::new(self)
+    }
+
+    /// Frees all cached results.
+    pub fn clear_cache(&mut self) {
+        self.beans = HashMap::new();
+        self.names = HashSet::new();
+        self.plans = 0;
     }
 
     /// Counters since the start.

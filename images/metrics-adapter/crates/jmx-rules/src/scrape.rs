@@ -21,6 +21,8 @@ use families::{Help, Sample, SeriesTemplate, families};
 const PLANS_MAX: usize = 500_000;
 /// Longest text whose outcome is kept, in bytes.
 const TEXT_BYTES_MAX: usize = 256;
+/// Estimated memory per distinct name or description, with the family that it may become.
+const NAME_BYTES: usize = 192;
 
 /// One scrape: attributes go in, families come out.
 #[derive(Debug)]
@@ -31,6 +33,23 @@ pub struct Scrape<'a> {
     visited: usize,
     cached_beans: u64,
     jvm: JvmFamilies,
+    /// Total length of the names of all samples.
+    name_bytes: usize,
+    /// Total length of their labels.
+    label_bytes: usize,
+}
+
+/// The size that a scrape has reached.
+#[derive(Clone, Copy, Debug)]
+pub struct ScrapeSize {
+    /// Number of samples.
+    pub samples: usize,
+    /// Total length of their names.
+    pub name_bytes: usize,
+    /// Total length of their labels.
+    pub label_bytes: usize,
+    /// Estimated memory of the cached results.
+    pub cache_bytes: usize,
 }
 
 /// The cached data of a bean.
@@ -69,7 +88,27 @@ impl<'a> Scrape<'a> {
             visited: 0,
             cached_beans: 0,
             jvm: JvmFamilies::default(),
+            name_bytes: 0,
+            label_bytes: 0,
         }
+    }
+
+    /// The size after the beans so far.
+    #[must_use]
+    pub fn size(&self) -> ScrapeSize {
+        let held = self.rules.budget.held.used();
+        ScrapeSize {
+            samples: self.samples.len(),
+            name_bytes: self.name_bytes,
+            label_bytes: self.label_bytes,
+            // A quarter is added for the allocator and for the free places of tables.
+            cache_bytes: held + held / 4 + self.rules.names.len() * NAME_BYTES,
+        }
+    }
+
+    /// Ends the scrape without a result, and frees all cached results.
+    pub fn abandon(self) {
+        self.rules.clear_cache();
     }
 
     /// The readable, wanted attributes of one bean with their values.
@@ -317,6 +356,8 @@ impl Scrape<'_> {
         if let Some(emit) = emit
             && let Some(value) = emit.value(scalar)
         {
+            self.name_bytes += emit.name.len();
+            self.label_bytes += emit.labels.as_str().len();
             self.samples.push(Sample { emit, value });
         }
     }

@@ -142,7 +142,7 @@ pub(crate) struct LoginKeys {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct JmxKeys {
-    /// Connect to the RMI host that the JVM advertises, instead of always `target`.
+    /// Connect to the RMI host that the JVM advertises, instead of always `target`. Ignored for replicas.
     pub(crate) advertised_host: Option<bool>,
     /// TLS for JMX, with the keys of [`web.tls`](#tls-and-authentication). `registry: false` exempts the RMI registry.
     pub(crate) tls: Option<Deferred<JmxTls>>,
@@ -168,7 +168,12 @@ pub(crate) struct AttachKeys {
 pub(crate) struct UrlKeys {
     /// HTTP or HTTPS URL of the Jolokia agent, JSON document or metrics endpoint.
     pub(crate) url: Option<String>,
-    /// `true` reads each address of the URL's host, and adds the label `replica`. `false` accepts several addresses as
+}
+
+/// For `jmx` and the inputs over HTTP.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ReplicaKeys {
+    /// `true` reads each address of the host, and adds the label `replica`. `false` accepts several addresses as
     /// one server, such as a load balancer. Without this key, several addresses cause a warning.
     pub(crate) replicas: Option<bool>,
 }
@@ -264,11 +269,11 @@ fn any_input(generator: &mut SchemaGenerator) -> Schema {
     json_schema!({"anyOf": [
         pushed(generator, "statsd").and::<StatsdKeys>().schema(),
         pushed(generator, "graphite").and::<GraphiteKeys>().schema(),
-        jmx(pulled(generator, "jmx")).and::<TargetKeys>().schema(),
+        jmx(pulled(generator, "jmx")).and::<TargetKeys>().and::<ReplicaKeys>().schema(),
         pulled(generator, "attach").and::<RulesKeys>().and::<AttachKeys>().schema(),
-        http(pulled(generator, "jolokia")).and::<UrlKeys>().and::<RulesKeys>().schema(),
-        http(pulled(generator, "json")).and::<UrlKeys>().and::<JsonKeys>().schema(),
-        http(pulled(generator, "prometheus")).and::<UrlKeys>().schema(),
+        http(pulled(generator, "jolokia")).and::<UrlKeys>().and::<ReplicaKeys>().and::<RulesKeys>().schema(),
+        http(pulled(generator, "json")).and::<UrlKeys>().and::<ReplicaKeys>().and::<JsonKeys>().schema(),
+        http(pulled(generator, "prometheus")).and::<UrlKeys>().and::<ReplicaKeys>().schema(),
     ]})
 }
 
