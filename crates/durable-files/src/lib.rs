@@ -2,13 +2,17 @@
 
 #![forbid(unsafe_code)]
 
+mod temporary;
+
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
 use rustix::io::Errno;
 
-/// Syncs and closes `file`, renames it from `temporary` to `path`, and syncs the directory.
+pub use self::temporary::create_temporary;
+
+/// Syncs `file`, renames it from `temporary` to `path`, closes it, and syncs the directory.
 ///
 /// The caller creates and fills `temporary` in the directory of `path`, and so chooses its name and mode. If the file
 /// system cannot sync directories, or the user may not read this one, a power failure may bring back the old content.
@@ -17,10 +21,10 @@ use rustix::io::Errno;
 /// A sync or the rename fails. If only the sync of the directory fails, `path` has the new content already.
 pub fn replace(file: File, temporary: &Path, path: &Path) -> io::Result<()> {
     file.sync_all()?;
+    fs::rename(temporary, path)?;
+
     // A process at its limit of descriptors needs this one for the directory.
     drop(file);
-
-    fs::rename(temporary, path)?;
     sync_name(path)
 }
 

@@ -50,6 +50,10 @@ pub(super) fn unix(path: &Path) -> Result<UnixListener, StartError> {
     temporary.push(format!(".{}", std::process::id()));
     let temporary = PathBuf::from(temporary);
     let bind = || {
+        // A container has the same process id after a crash, which may have left a socket with this name.
+        ensure_path_is_free(&temporary)?;
+        let _ = std::fs::remove_file(&temporary);
+
         let listener = UnixListener::bind(&temporary)?;
         std::fs::set_permissions(&temporary, std::fs::Permissions::from_mode(0o600))?;
         std::fs::rename(&temporary, path)?;

@@ -3,7 +3,6 @@
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use super::{Failure, note};
@@ -68,13 +67,9 @@ impl Output {
 
         // If the name is a link, the file behind it is replaced.
         let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        let part = path.with_added_extension(format!("{}.part", std::process::id()));
+        let part = path.with_added_extension("ctl.part");
         // A state or a log may have data that other users must not read.
-        let file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&part)?;
+        let file = durable_files::create_temporary(&part, 0o600)?;
         Ok(Self {
             file,
             path,

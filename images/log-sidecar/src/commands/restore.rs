@@ -193,9 +193,13 @@ impl<'a> Restored<'a> {
     /// Creates the file, unless an earlier section has.
     fn create(&self) -> Result<()> {
         if self.file.0.get().is_none() {
-            ensure_absent(&self.path)?;
             fs::create_dir_all(self.path.parent().unwrap_or(Path::new(".")))?;
             let file = begin(&self.path)?;
+            // Another command may have written a file with this name while `begin` was waiting.
+            if let Err(error) = ensure_absent(&self.path) {
+                fs::remove_file(unfinished(&self.path))?;
+                return Err(error);
+            }
             self.file.0.get_or_init(|| file);
         }
         Ok(())
@@ -272,9 +276,9 @@ fn export_object(part: &Part<'_>, log: &Path, format: ExportFormat) -> Result<()
 
     let mut file = begin(&path)?;
     if format == ExportFormat::Gzip {
-        let mut file = GzEncoder::new(file, flate2::Compression::fast());
-        io::copy(&mut part.content()?, &mut file)?;
-        file.finish()?;
+        let mut encoder = GzEncoder::new(&file, flate2::Compression::fast());
+        io::copy(&mut part.content()?, &mut encoder)?;
+        encoder.finish()?;
     } else {
         io::copy(&mut part.content()?, &mut file)?;
     }
@@ -283,11 +287,7 @@ fn export_object(part: &Part<'_>, log: &Path, format: ExportFormat) -> Result<()
 
 /// Creates a file under a hidden name, replacing any leftover of an interrupted command.
 fn begin(path: &Path) -> io::Result<File> {
-    let path = unfinished(path);
-    match fs::remove_file(&path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => File::create_new(path),
-    }
+    durable_files::create_temporary(&unfinished(path), 0o666)
 }
 
 /// The hidden name that a file has until it is complete.

@@ -7,9 +7,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use queue::Item;
+use queue::name::hash;
 
-/// Name of an output while it is copied.
+/// Name of an output while it is copied. Queues that publish to one directory have the same item numbers, but never
+/// the same worker.
 pub(super) fn partial_name(item: &Item) -> String {
+    let worker = hash(&item.worker);
+    format!(".{}.{}.{worker:016x}.part", item.number, item.epoch)
+}
+
+/// The name that an earlier version gave to the copy. That version may have crashed before an upgrade.
+fn legacy_partial_name(item: &Item) -> String {
     format!(".{}.{}.part", item.number, item.epoch)
 }
 
@@ -18,8 +26,10 @@ pub(super) fn partial_name(item: &Item) -> String {
 pub(crate) fn remove_partial(item: &Item, outputs: &Path, results: &Path) {
     let mut dirs = vec![PathBuf::new()];
     while let Some(dir) = dirs.pop() {
-        // Usually there is no such file.
-        let _ = fs::remove_file(results.join(&dir).join(partial_name(item)));
+        for name in [partial_name(item), legacy_partial_name(item)] {
+            // Usually there is no such file.
+            let _ = fs::remove_file(results.join(&dir).join(name));
+        }
         let entries = fs::read_dir(outputs.join(&dir)).into_iter().flatten();
         for entry in entries.flatten() {
             if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
@@ -49,16 +59,24 @@ mod tests {
             ..Item::default()
         };
         let partial = partial_name(&item);
+        let of_other_queue = partial_name(&Item {
+            worker: "other".into(),
+            ..item.clone()
+        });
         for name in [
             partial.as_str(),
             &format!("a/b/{partial}"),
             "a/result",
+            ".7.2.part",
             ".8.2.part",
+            &of_other_queue,
         ] {
             fs::write(results.join(name), "x").unwrap();
         }
         remove_partial(&item, &outputs, &results);
         assert!(!results.join(&partial).exists() && !results.join("a/b").join(&partial).exists());
         assert!(results.join("a/result").exists() && results.join(".8.2.part").exists());
+        assert!(!results.join(".7.2.part").exists());
+        assert!(results.join(of_other_queue).exists());
     }
 }
