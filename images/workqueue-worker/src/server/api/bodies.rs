@@ -105,10 +105,13 @@ fn parsed_bytes(json: &[u8]) -> u64 {
     const COPIES: u64 = 4;
     const OBJECT_BYTES: u64 = 256;
     const VALUE_BYTES: u64 = 48;
+    /// A number has no allocation of its own.
+    const NUMBER_BYTES: u64 = 32;
 
     let mut total = COPIES * json.len() as u64;
     let mut is_in_text = false;
     let mut is_escaped = false;
+    let mut follows_digit = false;
     for byte in json {
         match byte {
             _ if is_escaped => is_escaped = false,
@@ -116,9 +119,11 @@ fn parsed_bytes(json: &[u8]) -> u64 {
             b'"' => is_in_text = !is_in_text,
             _ if is_in_text => {}
             b'{' => total += OBJECT_BYTES,
+            b',' if follows_digit => total += NUMBER_BYTES,
             b'[' | b',' | b':' => total += VALUE_BYTES,
             _ => {}
         }
+        follows_digit = byte.is_ascii_digit();
     }
     total
 }
@@ -128,6 +133,14 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+
+    #[tokio::test]
+    async fn lists_of_numbers_are_accepted_if_they_fit() {
+        let budget = Budget::new(128 * MIB);
+        let item = format!(r#"{{"meta":{{"pixels":[{}0]}}}},"#, "7,".repeat(783));
+        assert!(budget.read(item.repeat(2_400).into()).await.is_ok());
+        assert!(budget.read(item.repeat(4_200).into()).await.is_err());
+    }
 
     #[tokio::test]
     async fn submissions_wait_for_each_other_and_many_small_items_are_refused() {
