@@ -155,7 +155,8 @@ impl OwnerLink {
                 Ok(LinkState::OtherPipeline(reason))
             }
             Err(AskError::Refused(reason)) => Ok(LinkState::TokenRefused(format!(
-                "it refuses this process ({reason}); all processes of a queue need the same tokens"
+                "it refuses this process ({reason}); all processes of a queue need the same tokens, and \
+                 another queue needs its own --redis-prefix"
             ))),
             Err(_) => bail!("its response is not that of a queue"),
         }

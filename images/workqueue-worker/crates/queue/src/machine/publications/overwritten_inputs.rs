@@ -41,7 +41,8 @@ impl Publications<'_> {
                     return Ok(Some(Failure {
                         cause: format!(
                             "the input {} was overwritten by the result of {other}; give the outputs different \
-                             names or do not publish them, and submit the file again",
+                             names or do not publish them, and submit the file again; a `filter` before a `join` \
+                             can drop side files",
                             decoded_path(path).display()
                         ),
                         verdict: Verdict::Dead,
