@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use queue::has_had_items;
 use queue::records::INCOMPLETE;
 use queue_store::QueueStore;
-use queue_store::export;
+use queue_store::export::{self, Lineage};
 
 use crate::server::broker::{AfterExport, Broker};
 use crate::worker::Worker;
@@ -91,7 +91,7 @@ impl SavedState for SavedQueue {
                  items with `workqueue-worker import FILE --state DIR`"
             );
         };
-        if let Err(error) = export::import(store, &mut input, "the saved queue") {
+        if let Err(error) = export::import(store, &mut input, "the saved queue", Lineage::Restart) {
             // If this fails too, the queue refuses to start and says that it is incomplete.
             let _ = export::discard_unfinished(store);
             return Err(error);

@@ -11,16 +11,25 @@ use crate::print::count;
 use crate::protocol::refusal::RefusalKind;
 use crate::protocol::reply::AskError;
 
+/// The step that frees the blobs which an imported queue has inherited.
+pub(super) const ADOPTION_ADVICE: &str = "when the original queue is gone for good, and you have a new backup of this \
+                                          one, free them with `workqueue-worker gc --adopt`";
+
 impl QueueCommand {
     pub(super) async fn collect(&self, args: &GcArgs) -> Result<u8> {
         if args.dry_run {
             return self.list_leftovers().await;
         }
+        let collected = if args.adopt {
+            self.client.ask(ask::AdoptBlobs).await?
+        } else {
+            self.client.ask(ask::Collect).await?
+        };
         let Collected {
             changed: items,
             blobs,
             bytes,
-        } = self.client.ask(ask::Collect).await?;
+        } = collected;
         self.print_result(
             &format!("gc: items={items}"),
             &json!({"items": items, "blobs": blobs, "bytes": bytes}),
@@ -68,10 +77,15 @@ impl QueueCommand {
                 count(leftovers.unclear_blobs, "object")
             ));
         }
+        for dir in leftovers.inherited {
+            self.explain(&format!(
+                "`gc` would keep the blobs in {dir}, which this queue has inherited by `import`; {ADOPTION_ADVICE}"
+            ));
+        }
         for dir in leftovers.other_queues {
             self.explain(&format!(
                 "`gc` would keep the directory {dir}, which belongs to another queue; if the state \
-                 of that queue is gone, remove the directory with the tools of the store"
+                 of that queue is gone, and no queue was imported from it, remove the directory with the tools of the store"
             ));
         }
         Ok(0)

@@ -9,9 +9,10 @@ use anyhow::{Context, Result, bail, ensure};
 use queue::IMPORT_UNFINISHED;
 use queue::records::{INCOMPLETE, LAST_KEY};
 use queue_store::QueueStore;
-use queue_store::export;
+use queue_store::export::{self, Lineage};
 
 use super::checksum;
+use super::gc::ADOPTION_ADVICE;
 use crate::config::Args;
 use crate::{IMAGE, print};
 
@@ -48,8 +49,11 @@ pub(crate) fn import(path: &Path, args: &Args) -> Result<ExitCode> {
         export::may_be_replaced(&mut store)?,
         "the queue in --store is not empty; import into a new one"
     );
-    let items = export::import(&mut store, &mut open(path)?, &name)?;
+    let items = export::import(&mut store, &mut open(path)?, &name, Lineage::Copy)?;
     print::result(format!("items={items}"))?;
+    print::note(&format!(
+        "with a `blobs` setting, this queue reads the original's blobs, but does not remove them; {ADOPTION_ADVICE}"
+    ));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -91,7 +95,7 @@ fn part_of(path: &Path) -> PathBuf {
 /// Writes all records to a new file, and returns the number of items.
 fn write_file(store: &mut QueueStore, path: &Path) -> Result<u64> {
     let part = part_of(path);
-    let file = File::create(&part)?;
+    let file = durable_files::create_temporary(&part, 0o666)?;
     let mut output = BufWriter::new(file);
     let items = checksum::write(&mut output, |output| export::write(store, output, &|| {}))?;
     durable_files::replace(output.into_inner()?, &part, path)?;

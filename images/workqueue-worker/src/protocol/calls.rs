@@ -237,6 +237,12 @@ calls! {
         request: (Request::Leftovers),
         gives: Leftovers,
     }
+    post "/v1/gc/adopt" {
+        about: "Confirm that the original of an imported queue is gone, and remove its unreferenced blobs",
+        scope: Admin,
+        request: (Request::AdoptBlobs),
+        gives: Collected,
+    }
     post "/v1/fsck" {
         about: "Check the queue for corruption and missing blobs",
         scope: Admin,

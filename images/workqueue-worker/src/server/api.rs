@@ -158,6 +158,7 @@ impl Api {
                 self.broker.relay(request).await.map_err(Into::into)
             }
             Request::Collect => self.collect().await.map(Reply::Collected),
+            Request::AdoptBlobs => self.adopt_blobs().await.map(Reply::Collected),
             Request::Leftovers => self.leftovers().await.map(Reply::Leftovers),
             Request::Check => self.check().await.map(Reply::Checked),
             Request::Causes => self.causes().await.map(Reply::Causes),

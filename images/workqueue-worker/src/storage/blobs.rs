@@ -2,9 +2,11 @@
 //!
 //! Other programs may use the same bucket or directory. So each queue has a directory of its own below the configured
 //! URL, `workqueue-blobs/ID`, and removes nothing elsewhere. There is one exception: earlier versions wrote
-//! directly below the URL. Such a blob is removed if a record of the queue has named it.
+//! directly below the URL. Such a blob is removed if a record of the queue has named it. An imported queue also reads
+//! the directories of its originals; [`inheritance`] says when it may remove blobs there.
 
 mod failure;
+mod inheritance;
 mod location;
 mod namespace;
 mod sweep;
@@ -61,6 +63,8 @@ pub(crate) struct Blobs {
     kind: StoreKind,
     /// The directory of the configured URL. Other programs may have objects there as well.
     shared: Key,
+    /// Whether the blobs are in the state directory, which no other queue uses.
+    is_private: bool,
     /// Changes if the whole queue on Redis is replaced by another one.
     queue_dir: Arc<Mutex<QueueDir>>,
     /// Shows whether the process that serves the queue has another store.
@@ -74,6 +78,8 @@ pub(crate) struct Blobs {
 struct QueueDir {
     /// The directory below [`Blobs::shared`] in which only this queue writes.
     own: Key,
+    /// The directories of the queues from which this one was imported, the latest first.
+    inherited: Vec<Key>,
     /// Blobs of an earlier version, if it has served this queue.
     earlier: Option<Arc<LegacyBlobs>>,
 }
@@ -98,6 +104,7 @@ impl Blobs {
         records: &mut QueueStore,
         runtime: &Handle,
     ) -> Result<Self> {
+        let is_private = store.is_none();
         let default_config = StoreConfig::dir(dir);
         let config = store.unwrap_or(&default_config);
         let (store, _) = object_storage::connect(config)?;
@@ -122,6 +129,7 @@ impl Blobs {
                 _ => StoreKind::Bucket,
             },
             shared,
+            is_private,
             queue_dir,
             differences: records.differences(),
             outcomes: Arc::default(),
@@ -131,6 +139,14 @@ impl Blobs {
 
     fn own(&self) -> Key {
         self.queue_dir.lock().own.clone()
+    }
+
+    /// The queue's own directory, and then the inherited ones.
+    fn dirs(&self) -> Vec<Key> {
+        let queue_dir = self.queue_dir.lock();
+        let mut dirs = vec![queue_dir.own.clone()];
+        dirs.extend_from_slice(&queue_dir.inherited);
+        dirs
     }
 
     fn earlier(&self) -> Option<Arc<LegacyBlobs>> {
@@ -174,23 +190,23 @@ impl Blobs {
     }
 
     fn possible_objects(&self, key: &str) -> Vec<Key> {
-        let mut objects = self.own_objects(key);
+        let mut objects = self.objects_in_dirs(key);
         if self.may_be_shared(key) {
             objects.push(below(&self.shared, key));
         }
         objects
     }
 
-    /// The objects that a blob may have in the queue's own directory. Long names are shortened, but earlier versions
+    /// The objects that a blob may have in the queue's directories. Long names are shortened, but earlier versions
     /// have not done that.
-    fn own_objects(&self, key: &str) -> Vec<Key> {
-        let own = self.own();
-        let object = object_below(&own, key);
-        let with_long_name = below(&own, key);
-        if object == with_long_name {
-            return vec![object];
+    fn objects_in_dirs(&self, key: &str) -> Vec<Key> {
+        let mut objects = Vec::new();
+        for dir in self.dirs() {
+            objects.push(object_below(&dir, key));
+            objects.push(below(&dir, key));
         }
-        vec![object, with_long_name]
+        objects.dedup();
+        objects
     }
 
     /// Fetches the size and age of single objects, several at the same time. Returns `None` for each object that
@@ -307,14 +323,16 @@ impl Blobs {
         }
         let mut keys_of_objects: BTreeMap<Key, &String> = BTreeMap::new();
         for key in &keys {
-            for object in self.own_objects(key) {
+            for object in self.objects_in_dirs(key) {
                 keys_of_objects.insert(object, key);
             }
         }
         let mut found_keys = BTreeSet::new();
-        let mut own_objects = self.store.list(Some(&self.own()));
-        while let Some(found) = own_objects.try_next().await? {
-            found_keys.extend(keys_of_objects.get(&found.location).copied());
+        for dir in self.dirs() {
+            let mut objects = self.store.list(Some(&dir));
+            while let Some(found) = objects.try_next().await? {
+                found_keys.extend(keys_of_objects.get(&found.location).copied());
+            }
         }
 
         let (shared_keys, mut missing): (Vec<_>, Vec<_>) = keys
@@ -344,7 +362,8 @@ impl QueueDir {
             named: Mutex::default(),
         });
         let shared = below(&Key::default(), &config.prefix);
-        let own = shared.join(QUEUES_DIR).join(home.dir);
+        let in_store = |name: String| shared.clone().join(QUEUES_DIR).join(name);
+        let own = in_store(home.dir);
         tracing::info!(
             target: LOG_TARGET,
             store = config.url(),
@@ -353,6 +372,7 @@ impl QueueDir {
         );
         Self {
             own,
+            inherited: home.inherited.into_iter().map(in_store).collect(),
             earlier: earlier.map(Arc::new),
         }
     }

@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 
 use anyhow::{Result, ensure};
 use queue::is_item;
-use queue::records::{INCOMPLETE, LAST_KEY, Record, key_after};
+use queue::records::{IMPORTED, INCOMPLETE, LAST_KEY, Record, Records, key_after};
 
 use crate::store::QueueStore;
 pub use crate::stream::read;
@@ -12,6 +12,15 @@ use crate::stream::{self, CHUNK};
 
 /// The version of a saved state that contains this stream.
 pub const STATE_VERSION: u32 = 1;
+
+/// How the records of an import relate to the queue that has written them.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub enum Lineage {
+    /// The same queue continues after a restart.
+    Restart,
+    /// The original may still exist, so the first start must take a new directory for blobs.
+    Copy,
+}
 
 /// Writes all records, and returns the number of items. Calls `still_alive` from time to time.
 pub fn write(
@@ -22,14 +31,19 @@ pub fn write(
     let scan = |from: &[u8]| {
         still_alive();
         store.renew()?;
-        store.write(|records| records.scan(from, LAST_KEY, CHUNK))
+        store.write(|records| exported_records(records, from, CHUNK))
     };
     stream::write(scan, output)
 }
 
 /// Replaces all records of a queue by those of a stream, and returns the number of items. Error messages call the
 /// stream `name`.
-pub fn import(store: &mut QueueStore, input: &mut impl Read, name: &str) -> Result<u64> {
+pub fn import(
+    store: &mut QueueStore,
+    input: &mut impl Read,
+    name: &str,
+    lineage: Lineage,
+) -> Result<u64> {
     // If this process is killed, the mark keeps the incomplete queue from being served.
     store.write(|records| records.put(INCOMPLETE, b""))?;
     remove_all_but_mark(store)?;
@@ -44,6 +58,9 @@ pub fn import(store: &mut QueueStore, input: &mut impl Read, name: &str) -> Resu
         }
         Ok(())
     })?;
+    if lineage == Lineage::Copy {
+        chunk.push((IMPORTED.to_vec(), Vec::new()));
+    }
     write_records(store, &mut chunk)?;
 
     // The items are counted in the local copy, so the Redis server must have the same records.
@@ -72,9 +89,16 @@ pub fn may_be_replaced(store: &mut QueueStore) -> Result<bool> {
     /// A queue that was only started has its summary, and the place of its blobs.
     const UNUSED_RECORDS: usize = 2;
     store.write(|records| {
-        let is_unused = records.scan(&[], LAST_KEY, UNUSED_RECORDS + 1)?.len() <= UNUSED_RECORDS;
+        let is_unused = exported_records(records, &[], UNUSED_RECORDS + 2)?.len() <= UNUSED_RECORDS;
         Ok(is_unused || records.get(INCOMPLETE)?.is_some())
     })
+}
+
+/// Reads up to `count` records from a key on. The mark of a copy is left out, because each import sets it again.
+fn exported_records(records: &dyn Records, from: &[u8], count: usize) -> Result<Vec<Record>> {
+    let mut found = records.scan(from, LAST_KEY, count)?;
+    found.retain(|(key, _)| key != IMPORTED);
+    Ok(found)
 }
 
 /// Writes records in one transaction, and empties the list.

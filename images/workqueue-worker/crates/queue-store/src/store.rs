@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use queue::pipeline::Pipeline;
-use queue::records::{MemoryRecords, Records};
+use queue::records::{IMPORTED, MemoryRecords, Records};
 use timestamps::WallMs;
 
 use crate::disk::Disk;
@@ -151,6 +151,10 @@ impl QueueStore {
         let (result, value) = match &mut self.redis {
             Some(shared) if self.disk.is_none() => {
                 let missing = || TemporaryError("another process is creating the queue".to_owned());
+                // After an import, the owner changes the record, and removes this mark in the same transaction.
+                if shared.records.get(IMPORTED)?.is_some() {
+                    return Err(missing().into());
+                }
                 let value = shared.records.get(key)?.ok_or_else(missing)?;
                 read(&mut MemoryRecords([(key.to_vec(), value)].into()))?
             }

@@ -413,7 +413,9 @@ impl Queue {
             Request::Blobs => expiry::blobs(records).map(Reply::Blobs),
             // The server handles these, because it has the blobs and knows the time of retention. They only come here
             // if a server that was passing them on has taken the queue over meanwhile.
-            Request::Collect | Request::Leftovers => Ok(Reply::Refused(QUEUE_MOVED.to_owned())),
+            Request::Collect | Request::AdoptBlobs | Request::Leftovers => {
+                Ok(Reply::Refused(QUEUE_MOVED.to_owned()))
+            }
         }
     }
 

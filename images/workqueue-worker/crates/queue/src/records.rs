@@ -44,6 +44,9 @@ pub trait Records {
 
 /// Key of a record that exists while a queue is being filled, as by `import`. All other keys are greater.
 pub const INCOMPLETE: &[u8] = b"!incomplete";
+
+/// Key of a record that exists from the command `import` to the first start. The original queue may still be running.
+pub const IMPORTED: &[u8] = b"blobs-imported";
 /// Greater than all keys.
 pub const LAST_KEY: &[u8] = &[0xff];
 

@@ -105,6 +105,9 @@ pub(crate) struct GcArgs {
     /// Only list the blobs that would be removed
     #[arg(id = "dry-run", long, num_args = 0)]
     pub(crate) dry_run: bool,
+    /// After `import`: remove the original queue's blobs too, now and in future. The original must be gone for good
+    #[arg(long, num_args = 0, conflicts_with = "dry-run")]
+    pub(crate) adopt: bool,
 }
 
 /// Shows only the flags with which a command reaches a queue.

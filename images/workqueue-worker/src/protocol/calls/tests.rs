@@ -38,6 +38,7 @@ fn the_server_reads_each_request_as_the_client_meant_it() {
         Request::Run("a b".into()),
         Request::Runs(None),
         Request::Collect,
+        Request::AdoptBlobs,
         Request::Leftovers,
         Request::Item("photos/a b>c".into()),
         Request::Known(vec!["photos/a b>c".into()]),

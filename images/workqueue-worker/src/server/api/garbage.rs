@@ -29,6 +29,12 @@ impl Api {
         Ok(Collected { changed, ..removed })
     }
 
+    /// Makes the blobs of the original queue this queue's own, and removes those that no item needs.
+    pub(super) async fn adopt_blobs(&self) -> Result<Collected> {
+        self.blobs.adopt_inherited().await?;
+        self.collect().await
+    }
+
     /// Lists blobs that no item needs, and removes nothing.
     pub(super) async fn leftovers(&self) -> Result<Leftovers> {
         self.blobs.leftovers(&self.needed_blobs().await?).await

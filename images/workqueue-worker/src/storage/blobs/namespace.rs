@@ -1,11 +1,12 @@
 //! Which directory of the store belongs to a queue. The queue generates a random name once and keeps it among
-//! its records, so that a backup of the records has it too.
+//! its records, so that a backup of the records has it too. An imported queue takes a new name, because the original
+//! may still write and remove blobs under the old one.
 
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result};
 use management::duration::millis;
-use queue::records::{LAST_KEY, Records};
+use queue::records::{IMPORTED, LAST_KEY, Records};
 use serde::{Deserialize, Serialize};
 
 /// The record. Keys of the queue's other records begin with other letters.
@@ -17,6 +18,9 @@ pub(super) struct Namespace {
     /// Name of its directory, which no other queue has.
     #[serde(rename = "folder")]
     pub(super) dir: String,
+    /// Directories of the queues from which this one was imported, the latest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) inherited: Vec<String>,
     /// Set if an earlier version has served this queue, which had no such directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) earlier: Option<LegacyLocation>,
@@ -41,11 +45,23 @@ impl Namespace {
         )
     }
 
-    /// Reads the record of a queue, or writes it if there is none.
+    /// Reads the record of a queue. Writes it if it is missing, and after an import.
     pub(super) fn find(records: &mut dyn Records, store: &str) -> Result<Self> {
-        if let Some(record) = records.get(KEY)? {
-            return Self::parse(&record);
+        let mut home = match records.get(KEY)? {
+            Some(record) => Self::parse(&record)?,
+            None => Self::create(records, store)?,
+        };
+
+        if records.get(IMPORTED)?.is_some() {
+            let original = std::mem::replace(&mut home.dir, random_name()?);
+            home.inherited.insert(0, original);
+            records.put(KEY, &serde_json::to_vec(&home)?)?;
+            records.remove(IMPORTED)?;
         }
+        Ok(home)
+    }
+
+    fn create(records: &mut dyn Records, store: &str) -> Result<Self> {
         let has_records = !records.scan(&[], LAST_KEY, 1)?.is_empty();
         let now = UNIX_EPOCH.elapsed().unwrap_or_default();
         let earlier = LegacyLocation {
@@ -53,12 +69,17 @@ impl Namespace {
             until_ms: millis(now),
         };
         let home = Self {
-            dir: format!("{:016x}", getrandom::u64()?),
+            dir: random_name()?,
+            inherited: Vec::new(),
             earlier: has_records.then_some(earlier),
         };
         records.put(KEY, &serde_json::to_vec(&home)?)?;
         Ok(home)
     }
+}
+
+fn random_name() -> Result<String> {
+    Ok(format!("{:016x}", getrandom::u64()?))
 }
 
 /// Whether a key has a form that the queue generates: `ITEM.EPOCH/NAME` for outputs,
@@ -98,6 +119,20 @@ mod tests {
         assert_eq!(Namespace::find(&mut records, "s3://other").unwrap(), home);
         let other = Namespace::find(&mut MemoryRecords::default(), "s3://bucket").unwrap();
         assert_ne!(other.dir, home.dir);
+    }
+
+    #[test]
+    fn each_import_takes_one_new_directory() {
+        let mut records = MemoryRecords::default();
+        let mut dirs = vec![Namespace::find(&mut records, "s3://bucket").unwrap().dir];
+        for _ in 0..2 {
+            records.put(IMPORTED, b"").unwrap();
+            let home = Namespace::find(&mut records, "s3://bucket").unwrap();
+            assert_eq!(home.inherited, dirs);
+            assert!(!dirs.contains(&home.dir));
+            assert_eq!(Namespace::find(&mut records, "s3://bucket").unwrap(), home);
+            dirs.insert(0, home.dir);
+        }
     }
 
     #[test]

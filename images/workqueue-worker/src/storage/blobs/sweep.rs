@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use anyhow::Result;
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path as Key;
 use object_store::{ObjectMeta, ObjectStoreExt};
 use queue::{Collected, Leftover, Leftovers};
@@ -76,6 +76,9 @@ impl Blobs {
         }
         let other_queues = self.other_queues().await?;
         leftovers.other_queues = other_queues.iter().map(Key::to_string).collect();
+        if !self.owns_inherited().await? {
+            leftovers.inherited = self.inherited().iter().map(Key::to_string).collect();
+        }
         if self.earlier().is_none() {
             return Ok(leftovers);
         }
@@ -113,7 +116,7 @@ impl Blobs {
         let needed_objects: BTreeSet<Key> = needed
             .keys
             .iter()
-            .flat_map(|key| self.own_objects(key))
+            .flat_map(|key| self.objects_in_dirs(key))
             .collect();
         let own = self.own();
         let mut busy_prefixes: BTreeSet<String> = needed
@@ -123,7 +126,13 @@ impl Blobs {
             .collect();
         let mut unneeded = Unneeded::default();
         let mut own_objects = BTreeSet::new();
-        let mut listed = self.store.list(Some(&own));
+        let owns_inherited = self.owns_inherited().await?;
+        let dirs = if owns_inherited {
+            self.dirs()
+        } else {
+            vec![own]
+        };
+        let mut listed = stream::iter(dirs).flat_map(|dir| self.store.list(Some(&dir)));
         while let Some(object) = listed.try_next().await? {
             if self.earlier().is_some() {
                 own_objects.insert(object.location.clone());
@@ -148,7 +157,7 @@ impl Blobs {
 
         // If a record names a blob that is not in the queue's own directory, an earlier version has stored it.
         let is_of_earlier = |key: &&String| {
-            let mut objects = self.own_objects(key).into_iter();
+            let mut objects = self.objects_in_dirs(key).into_iter();
             is_named_by_queue(key) && !objects.any(|object| own_objects.contains(&object))
         };
         unneeded.still_named = needed.keys.iter().filter(is_of_earlier).cloned().collect();
@@ -160,7 +169,8 @@ impl Blobs {
             .collect();
 
         // Another queue in the same place may have given the same name to a blob.
-        if earlier.is_same_store && !dropped.is_empty() && self.other_queues().await?.is_empty() {
+        let may_remove = owns_inherited && earlier.is_same_store && !dropped.is_empty();
+        if may_remove && self.other_queues().await?.is_empty() {
             for object in self.heads(dropped).await?.into_iter().flatten() {
                 if SystemTime::from(object.last_modified) < earlier.until {
                     unneeded.objects.push(object);
@@ -175,7 +185,8 @@ impl Blobs {
         let queues_dir = self.shared.clone().join(QUEUES_DIR);
         let listed = self.store.list_with_delimiter(Some(&queues_dir)).await;
         let mut queues = unless_missing(listed)?.map_or(Vec::new(), |it| it.common_prefixes);
-        queues.retain(|dir| *dir != self.own());
+        let own_dirs = self.dirs();
+        queues.retain(|dir| !own_dirs.contains(dir));
         Ok(queues)
     }
 }

@@ -100,6 +100,8 @@ requests! {
     Blobs -> BTreeSet<String>;
     /// Removes expired items, and the blobs that no item needs. The server does this with [`Forget`] and [`Blobs`].
     Collect -> Collected;
+    /// Does the same as [`Collect`], and from then on includes the blobs that an imported queue has inherited.
+    AdoptBlobs -> Collected;
     /// Lists the blobs in the store that no item needs. The server does this with [`Blobs`].
     Leftovers -> super::Leftovers;
     /// Returns events that were not delivered yet.

@@ -177,6 +177,10 @@ pub struct Leftovers {
     pub unclear: Vec<Leftover>,
     /// Directories of other queues in the same store. `gc` removes nothing in them.
     pub other_queues: Vec<String>,
+    /// Directories of the queues from which this one was imported. `gc` removes nothing in them until
+    /// `POST /v1/gc/adopt`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inherited: Vec<String>,
 }
 
 /// An object in the blob store.
