@@ -349,6 +349,17 @@ impl Store for Remote {
         })
     }
 
+    fn keys(&self, dir: &str) -> Result<Option<Vec<String>>, Failure> {
+        if self.is_write_only {
+            return Ok(None);
+        }
+        match self.wait(self.list(dir)) {
+            Ok(objects) => Ok(Some(objects.into_iter().map(|it| it.key).collect())),
+            Err(Failure::Refused { .. } | Failure::NotSupported { .. }) => Ok(None),
+            Err(failure) => Err(failure),
+        }
+    }
+
     fn is_write_only(&self) -> bool {
         self.is_write_only
     }

@@ -106,7 +106,8 @@ pub struct Generation {
     pub sequence: u32,
     /// The generation before this one in the same file.
     pub follows: Option<Box<GenerationId>>,
-    /// The generation that this one replaces in the journal, because nothing was saved of it.
+    /// The generation that this one replaces in the journal, because nothing was saved of it, or the store has
+    /// lost objects of it.
     #[serde(default)]
     pub replaces: Option<Box<GenerationId>>,
     /// Name of the first file, as [`escaped`] gives it.

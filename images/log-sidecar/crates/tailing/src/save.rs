@@ -9,9 +9,12 @@
 //! 5. If the key exists, read the object's label. The object is ours if the label has the same range and
 //!    digest. If it cannot be read, the lines are saved under another key and counted.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use timestamps::{WallMs, WallNs};
 
+use crate::archive;
 use crate::disk::{self, File, Source, WINDOW_BYTES, Window};
 use crate::generation::{Compression, Generation, Intent, Phase, UNCERTAIN_TIME};
 use crate::journal::{Entry, Journal};
@@ -28,8 +31,8 @@ const COMPARED_BYTES: u64 = 1024 * 1024;
 
 /// A part of a log that is to be uploaded.
 pub struct Part<F> {
-    /// The state of the log. In the phase `Ending`, the seal is written; in the phase `Sealed`, the seal is looked up
-    /// in the store.
+    /// The state of the log. In the phase `Ending`, the seal is written; in the phase `Sealed`, the seal and the
+    /// objects are looked up in the store.
     pub generation: Generation,
     /// Where the lines are read.
     pub source: Source<F>,
@@ -69,6 +72,8 @@ pub enum Outcome {
     /// Either an upload that a crash interrupted never arrived and its lines are gone from the disk, or the
     /// seal of a log is missing in the store.
     Lost,
+    /// The store has lost objects of a sealed log.
+    Incomplete,
     /// The upload was abandoned because the process is shutting down.
     Stopped,
 }
@@ -128,7 +133,7 @@ impl<S: Store> Saver<'_, S> {
             (Phase::Open, None) => self.upload_new(part, now),
             (Phase::Open, Some(intent)) => self.upload_again(part, **intent),
             (Phase::Ending, _) => self.seal(part),
-            (Phase::Sealed, _) => self.find_seal(part),
+            (Phase::Sealed, _) => self.find_objects(&part.generation),
         };
         match result {
             Ok(outcome) => outcome,
@@ -428,12 +433,33 @@ impl<S: Store> Saver<'_, S> {
         Ok(acknowledged(generation, &label, existing.bytes))
     }
 
-    /// Looks up the seal of a log in the store, before its file is deleted.
-    fn find_seal<F>(&self, part: &Part<F>) -> Result<Outcome, Abandoned> {
-        if !self.is_sealed(&part.generation)? {
+    /// Looks up the seal and the objects of a log in the store, before its file is deleted.
+    fn find_objects(&self, generation: &Generation) -> Result<Outcome, Abandoned> {
+        // The lookup is retried while the credentials are rejected, so a refused listing means a missing permission.
+        let is_sealed = self.is_sealed(generation)?;
+
+        if let Some(keys) = self.retry(|| self.store.keys(&generation.dir()))? {
+            // An object has an offset, and the seal has none.
+            let offsets: BTreeSet<Option<u64>> = keys
+                .iter()
+                .filter_map(|key| archive::parse(key))
+                .map(|(_, offset)| offset)
+                .collect();
+            // A listing without the seal is outdated, so it cannot show that objects are missing.
+            let is_current = offsets.contains(&None) == is_sealed;
+            if offsets.iter().flatten().count() < generation.objects as usize {
+                return Ok(if is_current {
+                    Outcome::Incomplete
+                } else {
+                    Outcome::Lost
+                });
+            }
+        }
+
+        if !is_sealed {
             return Ok(Outcome::Lost);
         }
-        Ok(Outcome::Saved(Box::new(part.generation.clone())))
+        Ok(Outcome::Saved(Box::new(generation.clone())))
     }
 
     fn is_sealed(&self, generation: &Generation) -> Result<bool, Abandoned> {

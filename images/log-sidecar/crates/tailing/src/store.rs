@@ -99,6 +99,14 @@ pub trait Store: Sync {
     /// The request failed, so it is unknown whether the object exists.
     fn find(&self, key: &str) -> Result<Option<Stored>, Failure>;
 
+    /// Lists the keys of the objects in a directory. Returns `None` if the store does not allow listing.
+    ///
+    /// # Errors
+    /// The request failed, and may succeed later.
+    fn keys(&self, _dir: &str) -> Result<Option<Vec<String>>, Failure> {
+        Ok(None)
+    }
+
     /// Whether objects can only be created, so that [`Store::find`] must not be called.
     fn is_write_only(&self) -> bool {
         false

@@ -62,7 +62,7 @@ use std::time::Duration;
 
 use timestamps::{MonotonicMs, WallMs, WallNs};
 
-use crate::disk::{Disk, File, Found, Inode, Stat};
+use crate::disk::{Disk, File, Inode, Stat};
 use crate::generation::{Cause, Gap, Generation, Phase, UNCERTAIN_TIME};
 use crate::journal::{self, Entry, Journal, JournalState};
 use crate::period::Period;
@@ -605,15 +605,8 @@ impl<D: Disk> Tail<D> {
             return;
         };
 
-        let generation = &log.generation;
         let is_wiped = wiped::is_wiped(file.as_ref(), &stat, log.end());
-        let destination = log.new_destination.as_ref();
-        let found = Found {
-            path: generation.path.clone(),
-            stat,
-            stream: Arc::clone(log.stream()),
-            dir: Arc::clone(destination.map_or(&generation.place, |it| &it.dir)),
-        };
+        let found = log.as_found(stat);
         let was_rotated = log.is_rotated();
         log.apply(Event::Replaced, now.monotonic, self.scans.count());
         self.disown(slot);
@@ -763,6 +756,7 @@ impl<D: Disk> Tail<D> {
             }
             // The object may still arrive, and the journal knows about it.
             Outcome::Stopped => return,
+            Outcome::Incomplete => log.proof = Proof::Incomplete,
             Outcome::Lost if log.proof == Proof::Wanted => {
                 log.proof = Proof::Unchecked;
                 log.upload.retry_at = now.monotonic + PROOF_DELAY;

@@ -66,6 +66,44 @@ fn a_renamed_log_is_deleted_and_closed_without_waiting_for_cut_idle() {
 }
 
 #[test]
+fn a_log_whose_objects_are_missing_is_uploaded_again_and_then_deleted() {
+    for (lost_objects, expected) in [
+        (1..2, &["1", "1", "2", "3", "3", "new"][..]),
+        (0..3, &["1", "2", "3", "new"]),
+    ] {
+        for is_compressed in [false, true] {
+            for is_restarted in [false, true] {
+                let mut volume = Volume::new("*.log*", "delete-after: 1h");
+                for line in ["1\n", "2\n", "3\n"] {
+                    volume.append("app.log", line);
+                    volume.run(3);
+                }
+                volume.rename("app.log", "app.log.1");
+                volume.append("app.log", "new\n");
+                volume.run(3);
+                if is_compressed {
+                    volume.compress("app.log.1", "app.log.1.gz");
+                    volume.run_until_decompressed();
+                    volume.run(30);
+                }
+                if is_restarted {
+                    volume.stop();
+                }
+
+                volume.store.lose(lost_objects.clone());
+                volume.skip_days(1);
+                testing::wait::until("the rotated file is deleted", || {
+                    volume.run(1);
+                    volume.names() == ["app.log"]
+                });
+                assert_eq!(volume.saved(), expected, "{is_compressed} {is_restarted}");
+                assert_eq!(volume.count(Incident::SavedAgain), 1);
+            }
+        }
+    }
+}
+
+#[test]
 fn a_log_that_was_renamed_before_the_first_start_is_deleted() {
     let mut volume = Volume::new("*.log*", DELETE);
     volume.append("app.log", "old\n");

@@ -31,7 +31,7 @@ pub(super) struct Volume {
     config: Config,
     /// `None` while log-sidecar is stopped.
     process: Option<Process>,
-    store: Objects,
+    pub(super) store: Objects,
     /// Simulated time that has passed.
     passed: Duration,
 }

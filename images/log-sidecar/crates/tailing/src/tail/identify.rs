@@ -539,6 +539,18 @@ impl<D: Disk> Tail<D> {
 
         let written_at: WallMs = found.stat.modified_at.convert();
         let generation = self.first_generation(found, sequence, now);
+        self.follow_new(generation, file, written_at, now)
+    }
+
+    /// Adds a log that begins with the first byte of this file, whose last write was at `written_at`.
+    pub(super) fn follow_new(
+        &mut self,
+        generation: Generation,
+        file: Arc<D::File>,
+        written_at: WallMs,
+        now: Now,
+    ) -> Slot {
+        let inode = generation.inode;
         debug!(
             target: LOG_TARGET,
             path = %generation.path.display(),

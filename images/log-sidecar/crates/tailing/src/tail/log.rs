@@ -11,7 +11,7 @@ use super::opening::Opening;
 use super::recent::Recent;
 use super::scans::ScanCount;
 use super::tickets::Ticket;
-use crate::disk::{Destination, Source, Stat, Window};
+use crate::disk::{Destination, Found, Source, Stat, Window};
 use crate::generation::{Cause, Generation, Phase, UNCERTAIN_TIME, unescaped};
 use crate::prefix::Prefix;
 
@@ -177,12 +177,14 @@ pub(super) struct Upload {
     pub(super) is_early: bool,
 }
 
-/// Whether the seal of a log that is to be deleted was looked up in the store.
+/// Whether the objects of a log that is to be deleted were looked up in the store.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Proof {
     Unchecked,
     Wanted,
     Found,
+    /// Some objects are missing, so the file must be uploaded again.
+    Incomplete,
 }
 
 // === impl State ===
@@ -331,6 +333,17 @@ impl<F> Log<F> {
         self.new_destination
             .as_ref()
             .map_or(&self.generation.stream, |it| &it.stream)
+    }
+
+    /// Describes the log's file as a search would, for a new log in that file.
+    pub(super) fn as_found(&self, stat: Stat) -> Found {
+        let destination = self.new_destination.as_ref();
+        Found {
+            path: self.generation.path.clone(),
+            stat,
+            stream: Arc::clone(self.stream()),
+            dir: Arc::clone(destination.map_or(&self.generation.place, |it| &it.dir)),
+        }
     }
 
     pub(super) fn apply(&mut self, event: Event<F>, now: MonotonicMs, scans: ScanCount) {

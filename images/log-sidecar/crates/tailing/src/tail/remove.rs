@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::incidents::Incident;
 use super::log::{Descriptor, Proof, Rotation, State};
 use super::{Now, Slot, Tail};
 use crate::disk::{Disk, File};
+use crate::generation::Generation;
 
 /// The name by which users of log-sidecar select the log lines of this module.
 const LOG_TARGET: &str = "log_sidecar::tail::remove";
@@ -73,6 +75,9 @@ impl<D: Disk> Tail<D> {
         }
         if log.is_open() {
             return self.end(slot);
+        }
+        if log.proof == Proof::Incomplete {
+            return self.upload_again(slot, file, now);
         }
         if log.proof != Proof::Found {
             // The journal records the log as saved, but the store must confirm it.
@@ -153,6 +158,40 @@ impl<D: Disk> Tail<D> {
             // The file was moved for another reason, and stays. The next search decides anew.
             None => log.rotation = Rotation::None,
         }
+    }
+
+    /// Saves a whole file again as a new log, because the store has lost objects of the old one. Identifying the file
+    /// would find that old log again. The new log keeps the facts that show the rotation.
+    fn upload_again(&mut self, slot: Slot, file: &Arc<D::File>, now: Now) {
+        let (Some(log), Ok(stat)) = (self.logs.get(&slot), file.stat()) else {
+            return;
+        };
+        let found = log.as_found(stat);
+        let old = log.generation.clone();
+        tracing::warn!(
+            target: LOG_TARGET,
+            path = %old.path.display(),
+            folder = old.dir(),
+            "objects of a rotated log are missing in the store; uploading the file again before it is deleted"
+        );
+        self.incidents
+            .report_of(Incident::SavedAgain, old.inode, &old.path);
+
+        let generation = Generation {
+            name: old.name,
+            closed_at: old.closed_at,
+            replaces: Some(Box::new(old.id)),
+            ..self.first_generation(found, old.sequence, now)
+        };
+        self.disown(slot);
+        let new_slot = self.follow_new(
+            generation,
+            Arc::clone(file),
+            stat.modified_at.convert(),
+            now,
+        );
+        self.forget(slot);
+        self.poll_file(new_slot, now);
     }
 
     /// Saves a whole file again as a new log, because its content may differ from the saved content.

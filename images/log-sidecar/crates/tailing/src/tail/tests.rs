@@ -19,7 +19,7 @@ use redaction::Redaction;
 
 use super::*;
 use crate::digest::Digest;
-use crate::disk::{File, Inode, Neighbour, Writers};
+use crate::disk::{File, Found, Inode, Neighbour, Writers};
 use crate::generation::Compression;
 use crate::journal::NullMedium;
 use crate::object::{Encoder, Label};

@@ -63,6 +63,14 @@ impl Store for SimStore {
         }
     }
 
+    fn keys(&self, dir: &str) -> Result<Option<Vec<String>>, Failure> {
+        let state = self.0.state();
+        state.require_store()?;
+        let prefix = format!("{dir}/");
+        let keys = state.objects.keys().filter(|key| key.starts_with(&prefix));
+        Ok(Some(keys.cloned().collect()))
+    }
+
     fn find(&self, key: &str) -> Result<Option<Stored>, Failure> {
         let mut state = self.0.state();
         state
