@@ -115,19 +115,35 @@ fn patches(name: &str) -> Vec<String> {
         }
     }
     for resource in ["cpu", "memory"] {
-        for bound in ["request", "limit"] {
-            let value = format!(
-                r#"object.metadata.?annotations[?"container-patterns/{name}-{resource}-{bound}"]"#
-            );
-            let copy = add(
-                &format!("{SIDECAR}/resources/{bound}s/{resource}"),
-                &format!("{value}.value()"),
-            );
-            patches.push(when(&format!("{value}.hasValue()"), &copy));
-        }
+        let default_request = &spec["initContainers"][0]["resources"]["requests"][resource];
+        patches.extend(resource_patches(name, resource, default_request));
     }
     patches.extend(own_patches(name));
     patches
+}
+
+/// The patches for the annotations that set the request and the limit of a resource.
+fn resource_patches(name: &str, resource: &str, default_request: &Value) -> Vec<String> {
+    let annotation = |bound: &str| {
+        format!(r#"object.metadata.?annotations[?"container-patterns/{name}-{resource}-{bound}"]"#)
+    };
+    let copy = |value: &str, bound: &str| {
+        let path = format!("{SIDECAR}/resources/{bound}s/{resource}");
+        add(&path, &format!("{value}.value()"))
+    };
+    let request = annotation("request");
+    let limit = annotation("limit");
+
+    // Kubernetes rejects a pod whose request exceeds its limit. The user's own request is applied afterwards.
+    let is_below_default = format!(
+        "{limit}.hasValue() && isQuantity({limit}.value()) && \
+         quantity({limit}.value()).isLessThan(quantity({default_request}))"
+    );
+    vec![
+        when(&is_below_default, &copy(&limit, "request")),
+        when(&format!("{request}.hasValue()"), &copy(&request, "request")),
+        when(&format!("{limit}.hasValue()"), &copy(&limit, "limit")),
+    ]
 }
 
 /// The counterparts of the patches in a component's `kustomization.yaml`.

@@ -54,6 +54,7 @@ with these members:
         {{- include "container-patterns.patch" (list $container (dict $key $value)) }}
       {{- end }}
     {{- end }}
+    {{- include "container-patterns.fit-requests" (list $container.resources ($.values.resources | default dict)) }}
     {{- /* Helm drops most nulls from the values, so false is the way to leave the user to the cluster. */}}
     {{- range $key, $value := pick $container.securityContext "runAsUser" "runAsGroup" }}
       {{- if kindIs "bool" $value }}

@@ -106,7 +106,11 @@ fn only_labelled_pods_get_working_sidecars() -> Result<()> {
 fn check_rollout(namespace: &Namespace) -> Result<()> {
     let metadata = serde_json::json!({"metadata": {
         "labels": {"container-patterns/leader-elector": "enabled", "rollouts-pod-template-hash": "6d5f"},
-        "annotations": {"container-patterns/leader-elector-cpu-limit": "250m"},
+        "annotations": {
+            "container-patterns/leader-elector-cpu-limit": "250m",
+            // The API server would reject the pod if this limit did not lower the default request.
+            "container-patterns/leader-elector-memory-limit": "6Mi",
+        },
         "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "my-shop-6d5f", "uid": "1"}],
     }});
     let pod = namespace.kubectl(&[

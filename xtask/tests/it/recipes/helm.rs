@@ -173,6 +173,33 @@ fn two_releases_share_no_object_and_no_election() {
 }
 
 #[test]
+fn a_default_request_is_omitted_only_if_it_exceeds_the_limit() {
+    let defaults = json!({"cpu": "50m", "memory": "32Mi"});
+    let cases = [
+        (json!({"limits": {"cpu": "25m"}}), json!({"memory": "32Mi"})),
+        (json!({"limits": {"cpu": 0.01}}), json!({"memory": "32Mi"})),
+        (json!({"limits": {"memory": "33M"}}), json!({"cpu": "50m"})),
+        (json!({"limits": defaults}), defaults.clone()),
+        (
+            json!({"limits": {"cpu": 1, "memory": 100_000_000}}),
+            defaults.clone(),
+        ),
+        (
+            json!({"limits": {"cpu": "25m"}, "requests": {"cpu": "5m"}}),
+            json!({"cpu": "5m", "memory": "32Mi"}),
+        ),
+    ];
+    for chart in charts() {
+        for (resources, requests) in &cases {
+            let values = json!({"sidecars": {"log-sidecar": {"resources": resources}}});
+            let objects = render(&chart, "one", &values.to_string());
+            let sidecar = container(pod(&objects, "Deployment"), "log-sidecar");
+            assert_eq!(&sidecar["resources"]["requests"], requests, "{resources}");
+        }
+    }
+}
+
+#[test]
 fn values_override_the_container_and_files_stay_text() {
     let text = "# {{ .Release.Name }} \"$1\"\n---\nmappings: []";
     let values = json!({"sidecars": {
