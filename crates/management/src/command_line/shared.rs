@@ -69,7 +69,8 @@ pub struct SharedArgs {
     /// in Kubernetes: 5s, elsewhere 0s
     #[arg(id = "pre-drain", long, value_name = "DURATION", value_parser = duration::parse)]
     pub pre_drain: Option<Duration>,
-    /// Directory where state is saved on exit and restored from at startup, in images that support `ctl state`
+    /// Directory where state is saved on exit and restored from at startup, in images that support `ctl state`; one per
+    /// instance
     #[arg(id = "save-dir", long, value_name = "DIR")]
     pub save_dir: Option<PathBuf>,
     /// Exit with code 1 when the container whose network this one shares is restarted, so that a restart policy
