@@ -37,13 +37,18 @@ services:
       - /init/container-init
       - --ready=exec:redis-cli -e ping
       - --save-dir=/state
-      - --save=exec:redis-cli --rdb -
+      - --save=exec:redis-cli -e save >&2 && cat /data/dump.rdb
       - --save-after-exit=exec:cat /data/dump.rdb
-      - --restore=exec:cat > /data/dump.rdb
+      # After a crash, dump.rdb can be newer than the saved state, so it is never overwritten.
+      - |-
+        --restore=exec:if [ ! -e /data/dump.rdb ]; then
+          cd /data && cat > new.rdb && if [ -s new.rdb ]; then mv new.rdb dump.rdb; fi
+        elif tail -n +2 /state/container-init.state | head -c -73 | cmp -s - /data/dump.rdb; then
+          cat > /dev/null
+        fi
       - --
     # With a save rule, Redis writes dump.rdb on exit, including every acknowledged write.
-    # Without the last setting, Redis waits 5 seconds before it responds to `redis-cli --rdb`.
-    command: ["redis-server", "--dir", "/data", "--save", "86400 1", "--protected-mode", "no", "--repl-diskless-sync-delay", "0"]
+    command: ["redis-server", "--dir", "/data", "--save", "86400 1", "--protected-mode", "no"]
     volumes: ["init:/init:ro", "state:/state"]
     tmpfs: ["/data:uid=65532,gid=65532,mode=0700,size=16m"]
     mem_limit: 96m

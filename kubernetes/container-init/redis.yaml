@@ -45,13 +45,18 @@ spec:
             - /init/container-init
             - --ready=exec:redis-cli -e ping
             - --save-dir=/state
-            - --save=exec:redis-cli --rdb -
+            - --save=exec:redis-cli -e save >&2 && cat /data/dump.rdb
             - --save-after-exit=exec:cat /data/dump.rdb
-            - --restore=exec:cat > /data/dump.rdb
+            # After a crash, dump.rdb can be newer than the saved state, so it is never overwritten.
+            - |-
+              --restore=exec:if [ ! -e /data/dump.rdb ]; then
+                cd /data && cat > new.rdb && if [ -s new.rdb ]; then mv new.rdb dump.rdb; fi
+              elif tail -n +2 /state/container-init.state | head -c -73 | cmp -s - /data/dump.rdb; then
+                cat > /dev/null
+              fi
             - --
           # With a save rule, Redis writes dump.rdb on exit, including every acknowledged write.
-          # Without the last setting, Redis waits 5 seconds before it responds to `redis-cli --rdb`.
-          args: ["redis-server", "--dir", "/data", "--save", "86400 1", "--protected-mode", "no", "--repl-diskless-sync-delay", "0"]
+          args: ["redis-server", "--dir", "/data", "--save", "86400 1", "--protected-mode", "no"]
           ports:
             - {name: redis, containerPort: 6379}
             - {name: init-probe, containerPort: 9671}

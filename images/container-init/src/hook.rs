@@ -1,20 +1,24 @@
 //! Hooks: commands and URLs with which the program is drained, and its state is saved and restored.
 
 use std::fs::File;
-use std::io::Write;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use management::duration;
+use reqwest::Body;
 
 use crate::commands::CommandError;
 use crate::invalid_value::InvalidValue;
 use crate::probe::{self, Probe};
 use crate::program::Program;
-use crate::scratch;
+use crate::scratch::HookInput;
 
 /// Time between two tries to reach a program that is still starting.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How much of a request's body is read at once.
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// A command to run, or a URL that gets a `POST` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +79,7 @@ impl Program {
     pub(crate) async fn run_hook_with_retries(
         &self,
         hook: &Hook,
-        input: &File,
+        input: &HookInput,
         timeout: Duration,
     ) -> Result<(), Failure> {
         let deadline = Instant::now() + timeout;
@@ -98,13 +102,12 @@ impl Program {
     pub(crate) async fn run_hook(
         &self,
         hook: &Hook,
-        input: Option<&File>,
+        input: Option<&HookInput>,
         output: Option<&File>,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        if let Some(input) = input {
-            scratch::rewind(input).map_err(anyhow::Error::from)?;
-        }
+        let input = input.map(HookInput::rewind).transpose();
+        let input = input.map_err(anyhow::Error::from)?;
         let request = async {
             match hook {
                 Hook::Http(url) => post(url, input, output).await,
@@ -124,14 +127,14 @@ impl Program {
 }
 
 async fn post(url: &str, input: Option<&File>, mut output: Option<&File>) -> Result<(), Failure> {
-    let mut body = Vec::new();
-    if let Some(mut input) = input {
-        std::io::copy(&mut input, &mut body).map_err(anyhow::Error::from)?;
-    }
+    let (body, length) = match input {
+        Some(input) => streamed_body(input).map_err(anyhow::Error::from)?,
+        None => (Body::default(), 0),
+    };
     // Simple servers need the length, even of an empty body.
     let request = probe::client(url)?
         .post(url)
-        .header("Content-Length", body.len());
+        .header("Content-Length", length);
     let mut response = request.body(body).send().await.map_err(|error| {
         let error = http_client::Error::from(error);
         Failure {
@@ -154,4 +157,19 @@ async fn post(url: &str, input: Option<&File>, mut output: Option<&File>) -> Res
         }
     }
     Ok(())
+}
+
+/// The body of a request that reads a file piece by piece, and its length.
+fn streamed_body(file: &File) -> io::Result<(Body, u64)> {
+    let file = file.try_clone()?;
+    let length = file.metadata()?.len();
+    // The body of an earlier try may still be read, so the shared offset of the file is not used.
+    let chunks = (0..length).step_by(CHUNK_BYTES).map(move |offset| {
+        let mut chunk = vec![0; (length - offset).min(CHUNK_BYTES as u64) as usize];
+        file.read_exact_at(&mut chunk, offset).map(|()| chunk)
+    });
+    Ok((
+        Body::wrap_stream(futures_util::stream::iter(chunks)),
+        length,
+    ))
 }

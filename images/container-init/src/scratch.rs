@@ -1,12 +1,16 @@
 //! Creates files without a name, for the input and output of commands.
 
-use std::fs::{self, File, FileTimes};
-use std::io::{self, Seek};
-use std::os::unix::fs::OpenOptionsExt;
+mod input;
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::time::SystemTime;
 
-use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create};
+
+pub(crate) use input::HookInput;
 
 /// Directories that are tried if the kernel refuses a file in memory, as some sandboxes do.
 const DIRS: [&str; 2] = ["/dev/shm", "/tmp"];
@@ -29,42 +33,25 @@ pub(crate) fn file(dir: Option<&Path>) -> io::Result<File> {
     })
 }
 
-/// Detects whether a hook has read its input.
-pub(crate) struct ReadDetector<'a> {
-    file: &'a File,
-    /// False if a sandbox has refused to reset the access time.
-    is_time_reset: bool,
-}
+/// An empty file on the file system of `dir`.
+pub(crate) fn file_in(dir: &Path) -> io::Result<File> {
+    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+    let file = match rustix::fs::open(dir, flags, Mode::RUSR | Mode::WUSR) {
+        Ok(file) => File::from(file),
+        Err(_) => create_and_unlink(dir)?,
+    };
 
-impl<'a> ReadDetector<'a> {
-    pub(crate) fn new(file: &'a File) -> Self {
-        Self {
-            file,
-            is_time_reset: reset_access_time(file).is_ok(),
-        }
+    // A hook that switches to another user may open `/dev/stdin` or `/dev/stdout`. Other processes cannot reach a file
+    // without a name, but NFS gives it a hidden one.
+    if file.metadata()?.nlink() == 0 {
+        // Some file systems have no permissions.
+        let _ = file.set_permissions(Permissions::from_mode(0o666));
     }
-
-    /// A command shares the offset of its standard input with this process, but reading `/dev/stdin` changes only the
-    /// access time.
-    pub(crate) fn was_read(mut self) -> io::Result<bool> {
-        let was_accessed =
-            self.is_time_reset && self.file.metadata()?.accessed()? != SystemTime::UNIX_EPOCH;
-        Ok(was_accessed || self.file.stream_position()? > 0)
-    }
+    Ok(file)
 }
 
-/// Prepares the input for a run of a hook, so that a [`ReadDetector`] ignores earlier runs.
-pub(crate) fn rewind(mut file: &File) -> io::Result<()> {
-    // The detector knows whether this call is refused.
-    let _ = reset_access_time(file);
-    file.rewind()
-}
-
-fn reset_access_time(file: &File) -> io::Result<()> {
-    file.set_times(FileTimes::new().set_accessed(SystemTime::UNIX_EPOCH))
-}
-
-fn file_in(dir: &Path) -> io::Result<File> {
+/// Replaces `O_TMPFILE` on file systems that lack it.
+fn create_and_unlink(dir: &Path) -> io::Result<File> {
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let name = format!(".container-init-{}-{}", std::process::id(), now.as_nanos());
     let path = dir.join(name);

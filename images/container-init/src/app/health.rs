@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use management::facts::{Facts, Level};
+use management::facts::{Facts, Level, START_FINDING};
 use management::{Critical, LoggedReasons, PodReadiness, Unhealthy};
 use parking_lot::Mutex;
 use rustix::io::Errno;
@@ -28,6 +28,8 @@ const NOT_STARTED: &str = "the program has not started yet";
 /// The health of the program.
 pub(super) struct Health {
     context: Arc<Context>,
+    /// Whether the program has been running at some time.
+    has_run: AtomicBool,
     /// Whether the program runs and has passed `--startup`.
     has_started: watch::Sender<bool>,
     /// Whether `--ready` has passed since the last start of the program.
@@ -52,6 +54,7 @@ impl Health {
         let Context { handle, args, .. } = &**context;
         let health = Arc::new(Self {
             context: Arc::clone(context),
+            has_run: AtomicBool::new(false),
             has_started: watch::Sender::new(false),
             was_ready: AtomicBool::new(false),
             is_ready: AtomicBool::new(false),
@@ -82,7 +85,7 @@ impl Health {
                 Arc::clone(&health).live(probe.clone())
             });
         }
-        if args.startup.is_some() || state.is_some() {
+        if args.startup.is_some() || args.ready.is_some() || state.is_some() {
             let health = Arc::clone(&health);
             handle.add_status(move |facts| health.describe_start(facts));
         }
@@ -118,6 +121,7 @@ impl Health {
         let Context { handle, args, .. } = &*self.context;
         loop {
             if *running.borrow_and_update() {
+                self.has_run.store(true, Ordering::Relaxed);
                 state.iter().for_each(|state| state.program_has_started());
                 tokio::select! {
                     () = self.until_started() => {}
@@ -151,13 +155,12 @@ impl Health {
         }
     }
 
-    /// Reports a program that runs but has not finished its start, also after a restart.
+    /// Reports a program that has not finished its start, also after a restart.
     fn describe_start(&self, facts: &mut Facts) {
-        let Context { program, args, .. } = &*self.context;
-        if program.pid().is_none() || *self.has_started.borrow() {
+        let Some(flag) = self.awaited_flag() else {
             *self.starting_since.lock() = None;
             return;
-        }
+        };
         let waited = self
             .starting_since
             .lock()
@@ -168,22 +171,35 @@ impl Health {
         } else {
             Level::Trouble
         };
-        let flag = if args.startup.is_some() && !program.has_passed_check.load(Ordering::Relaxed) {
-            "--startup"
-        } else if args.restore.is_some() {
-            "--restore"
-        } else {
-            return;
-        };
         let remedy = format!(
             "if this lasts, read the program's log, and check that {flag} fits the program"
         );
         facts.report(
             level,
-            "start",
+            START_FINDING,
             &format!("{flag} has not succeeded yet"),
             &remedy,
         );
+    }
+
+    /// The flag of the check or hook that must succeed next. `None` if the program is not starting.
+    fn awaited_flag(&self) -> Option<&'static str> {
+        let Context { program, args, .. } = &*self.context;
+        let is_running = program.pid().is_some();
+        if !is_running && self.has_run.load(Ordering::Relaxed) {
+            return None;
+        }
+
+        if is_running && !*self.has_started.borrow() {
+            if args.startup.is_some() && !program.has_passed_check.load(Ordering::Relaxed) {
+                return Some("--startup");
+            }
+            if args.restore.is_some() {
+                return Some("--restore");
+            }
+        }
+        let awaits_ready = args.ready.is_some() && !self.was_ready.load(Ordering::Relaxed);
+        awaits_ready.then_some("--ready")
     }
 
     fn set_started(&self, has_started: bool) {

@@ -4,6 +4,7 @@ mod failure;
 mod kept;
 mod refusal;
 mod slow_start;
+mod spool;
 
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
@@ -19,12 +20,13 @@ use parking_lot::Mutex;
 
 use super::context::Context;
 use super::marks::{Mark, Marks};
-use crate::hook::Hook;
-use crate::scratch;
+use crate::hook::{Failure, Hook};
+use crate::scratch::HookInput;
 use crate::supervisor::Event;
 use failure::SaveFailure;
 use kept::{keep_previous, keep_unread};
 use refusal::Refusals;
+use spool::{Spool, is_on_full_disk};
 
 /// Time within which the supervisor notices the exit of a program whose connection has just broken.
 const EXIT_NOTICED_WITHIN: Duration = Duration::from_millis(500);
@@ -189,15 +191,7 @@ impl State {
 
     /// Adds what an operator must know about the state to `ctl status`.
     pub(super) fn describe(&self, facts: &mut Facts) {
-        if let Some(failure) = self.failure.text() {
-            let remedy = "correct the save hook or --save-dir, then run `ctl state save`";
-            facts.report(
-                Level::Warning,
-                "last save",
-                &format!("failed at {failure}"),
-                remedy,
-            );
-        }
+        self.failure.describe(facts);
         let refused_files = self
             .context
             .shared
@@ -317,12 +311,17 @@ impl State {
         let has_had_state =
             self.is_restored.load(Ordering::Relaxed) || self.was_restored.load(Ordering::Relaxed);
         if self.context.args.save_after_exit.is_some() && has_had_state {
-            return Some("the --save-after-exit hook did not save the program's last changes");
+            // A hook that is due after the exit has either failed or run out of time.
+            let is_due = self.is_after_exit.load(Ordering::SeqCst);
+            return Some(if is_due {
+                failure::NOT_SAVED_AFTER_EXIT
+            } else {
+                failure::NO_CLEAN_EXIT
+            });
         }
-        self.has_skipped_save.load(Ordering::Relaxed).then_some(
-            "changes made during shutdown are lost, because no time was left for a second save; set a longer \
-             --grace",
-        )
+        self.has_skipped_save
+            .load(Ordering::Relaxed)
+            .then_some(failure::NO_SECOND_SAVE)
     }
 
     /// The hook that can save the state at this moment.
@@ -377,6 +376,44 @@ impl State {
         Ok(has_passed)
     }
 
+    fn spool(&self) -> Spool<'_> {
+        Spool::new(self.context.shared.save_dir.as_deref())
+    }
+
+    /// Runs the save hook, and returns a file with its output.
+    fn collect_state(&self) -> Result<File> {
+        let spool = self.spool();
+        if let Some(saved) = spool.on_disk_for_save() {
+            let result = self.run_save_hook(&saved);
+            // A hook may ignore a failed write, so its success does not prove that the output is complete.
+            if !is_on_full_disk(&saved) {
+                result?;
+                return Ok(spool.make_room_for_copy(saved)?);
+            }
+            saved.set_len(0)?;
+            tracing::warn!(
+                "--save-dir is full; running the save hook again with its output in memory"
+            );
+        }
+
+        let saved = spool.in_memory()?;
+        self.run_save_hook(&saved)?;
+        Ok(saved)
+    }
+
+    fn run_restore_hook(&self, hook: &Hook, saved: &HookInput) -> Result<(), Failure> {
+        let Context { program, args, .. } = &*self.context;
+        if self.is_starting.load(Ordering::Relaxed) && self.restore_needs_program() {
+            self.block_on(self.restore_when_started(hook, saved))
+        } else {
+            self.block_on(program.run_hook_with_retries(hook, saved, args.hook_timeout))
+        }
+    }
+
+    fn restore_needs_program(&self) -> bool {
+        !self.context.args.restores_first() || self.context.program.is_external()
+    }
+
     fn run_save_hook(&self, saved: &File) -> Result<()> {
         let Context { program, args, .. } = &*self.context;
         let request = program.run_hook(self.save_hook()?, None, Some(saved), args.hook_timeout);
@@ -397,15 +434,14 @@ impl SavedState for State {
     }
 
     fn save(&self, output: &mut dyn Write) -> Result<()> {
-        let mut saved = scratch::file(self.context.shared.save_dir.as_deref())?;
         let is_after_exit = self.is_after_exit.load(Ordering::SeqCst);
         let start = Instant::now();
         *self.save_duration.lock() = None;
         self.is_hook_saving.store(true, Ordering::SeqCst);
-        let result = self.run_save_hook(&saved);
+        let result = self.collect_state();
         self.is_hook_saving.store(false, Ordering::SeqCst);
         *self.save_duration.lock() = Some(start.elapsed());
-        result?;
+        let mut saved = result?;
         self.has_saved_after_exit
             .store(is_after_exit, Ordering::Relaxed);
 
@@ -451,24 +487,26 @@ impl SavedState for State {
         let Some(hook) = &args.restore else {
             bail!("--restore is not set, so no hook can pass the state to the program");
         };
-        let mut saved = scratch::file(self.context.shared.save_dir.as_deref())?;
-        let bytes = io::copy(input, &mut saved)?;
-        let detector = scratch::ReadDetector::new(&saved);
+        let mut saved = HookInput::new(self.spool().fill(input)?);
+        let bytes = saved.file().metadata()?.len();
 
         let pid = program.pid();
         let is_starting = self.is_starting.load(Ordering::Relaxed);
-        let needs_program = !args.restores_first() || program.is_external();
         let marks = self.context.marks();
-        let result = if is_starting && needs_program {
-            self.block_on(self.restore_when_started(hook, &saved))
-        } else {
-            self.block_on(program.run_hook_with_retries(hook, &saved, args.hook_timeout))
-        };
+        let mut result = self.run_restore_hook(hook, &saved);
+        if result.is_err() && is_on_full_disk(saved.file()) {
+            tracing::warn!(
+                "--save-dir is full; running the --restore hook again with its input in memory"
+            );
+            saved = HookInput::new(self.spool().move_to_memory(saved.file())?);
+            result = self.run_restore_hook(hook, &saved);
+        }
         let Err(failure) = result else {
             *self.refusals.lock() = Refusals::default();
             if is_starting
                 && bytes > 0
-                && !detector.was_read()?
+                && matches!(hook, Hook::Command(_))
+                && !saved.was_read()?
                 && let Some(dir) = &self.context.shared.save_dir
             {
                 let copy = keep_unread(dir)?;
@@ -486,7 +524,7 @@ impl SavedState for State {
             )]
             std::thread::sleep(EXIT_NOTICED_WITHIN);
         }
-        let has_exited = program.pid() != pid || (needs_program && pid.is_none());
+        let has_exited = program.pid() != pid || (self.restore_needs_program() && pid.is_none());
         if !has_exited && !self.context.handle.is_shutting_down() {
             if !is_starting {
                 self.refusals.lock().on_request = Some((Instant::now(), failure.to_string()));

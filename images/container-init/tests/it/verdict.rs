@@ -287,3 +287,42 @@ fn the_status_says_that_a_hook_runs_a_paused_program() {
     assert!(save.end().success());
     assert!(init.ctl("status").contains("frozen by a pause"));
 }
+
+#[test]
+fn a_slow_start_is_a_warning_before_it_is_trouble() {
+    let level = |init: &Wrapped| {
+        let status = http::get(init.admin, "/mgmt/v1/status").unwrap().json();
+        status["service"]["level"].as_str().unwrap().to_owned()
+    };
+    for flags in [&["--startup=file:started"][..], &[]] {
+        let dir = tempdir().unwrap();
+        let dir = dir.path();
+        let program = ["--", "sh", "-c", PROGRAM];
+        let checks = [
+            "--ready=file:started",
+            "--check-every=50ms",
+            "--restart=on-failure",
+        ];
+        let args = [flags, &checks, &program].concat();
+
+        // Only the first start of a process gets a few seconds of patience from the management interface.
+        fs::write(dir.join("started"), "").unwrap();
+        let init = Wrapped::ready(dir, &args);
+        fs::remove_file(dir.join("started")).unwrap();
+        wait::until("a started program is trouble", || level(&init) == "trouble");
+
+        let pid = pid_in(dir, "pid");
+        kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
+        wait::until("the program has restarted", || pid_in(dir, "pid") != pid);
+        wait::until("the start is a warning", || level(&init) == "warning");
+        assert!(init.ctl("status").contains("ready check"), "{flags:?}");
+        assert_eq!(init.status("/readyz"), 503);
+
+        let start = |mut command: Command| {
+            command.env("TEST_EVENT_LIFETIME", "100ms");
+            Some(Child::start(command))
+        };
+        let impatient = Wrapped::start_by(dir, &args, start).unwrap();
+        wait::until("a long start is trouble", || level(&impatient) == "trouble");
+    }
+}

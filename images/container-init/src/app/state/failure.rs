@@ -6,11 +6,18 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use management::facts::{Facts, Level};
 use management::rfc3339;
 use parking_lot::Mutex;
 
 const FILE_NAME: &str = "container-init.save-failed";
 const UNFINISHED: &str = "the save did not finish; changes since the previous save are lost";
+pub(super) const NO_CLEAN_EXIT: &str =
+    "the program crashed or was killed, so the saved state lacks its last changes";
+pub(super) const NO_SECOND_SAVE: &str = "changes made during shutdown are lost, because no time was left for a \
+                                         second save; set a longer --grace";
+pub(super) const NOT_SAVED_AFTER_EXIT: &str =
+    "the --save-after-exit hook did not save the program's last changes";
 
 /// The failure of the last save, which may be that of an earlier process.
 pub(super) struct SaveFailure {
@@ -47,10 +54,17 @@ impl SaveFailure {
             "" => UNFINISHED.to_owned(),
             text => text.to_owned(),
         };
-        tracing::warn!(
-            failure = text,
-            "the last save before this start failed, so the saved state lacks the latest changes"
-        );
+        if text.ends_with(NO_CLEAN_EXIT) {
+            tracing::warn!(
+                reason = text,
+                "the last run ended without a save, so the saved state lacks the latest changes"
+            );
+        } else {
+            tracing::warn!(
+                failure = text,
+                "the last save before this start failed, so the saved state lacks the latest changes"
+            );
+        }
         self.status.lock().text = Some(text);
     }
 
@@ -76,6 +90,31 @@ impl SaveFailure {
     /// The time and the reason of the failure, if the last save has failed.
     pub(super) fn text(&self) -> Option<String> {
         self.status.lock().text.clone()
+    }
+
+    /// Adds the failure to `ctl status`. Only an error of the save itself points to the hook.
+    pub(super) fn describe(&self, facts: &mut Facts) {
+        let Some(text) = self.text() else {
+            return;
+        };
+        let is_skipped = text.ends_with(NO_CLEAN_EXIT);
+        let is_cut_off = [UNFINISHED, NO_SECOND_SAVE, NOT_SAVED_AFTER_EXIT]
+            .iter()
+            .any(|reason| text.ends_with(reason));
+
+        let remedy = if is_skipped || is_cut_off {
+            "read in the previous log why the program or its container ended; the next save, such as `ctl state save`, \
+             clears this warning"
+        } else {
+            "correct the save hook or --save-dir, then run `ctl state save`"
+        };
+        let verb = if is_skipped { "skipped" } else { "failed" };
+        facts.report(
+            Level::Warning,
+            "last save",
+            &format!("{verb} at {text}"),
+            remedy,
+        );
     }
 
     /// Whether a save of this process has begun and has not succeeded.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-const STATE: &str = "container-init.state";
+pub(super) const STATE: &str = "container-init.state";
 const REFUSED: &str = "container-init.state.refused";
 /// The names of unread states begin with this, and end with a number that grows.
 const UNREAD: &str = "container-init.state.unread.";

@@ -1,6 +1,5 @@
 //! Waits with the restore for a program that starts slowly, because a restore that fails sets the saved state aside.
 
-use std::fs::File;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
@@ -8,6 +7,7 @@ use anyhow::anyhow;
 use super::State;
 use crate::app::context::Context;
 use crate::hook::{Failure, Hook, RETRY_PAUSE};
+use crate::scratch::HookInput;
 
 /// Time between two runs of a command that has failed.
 const COMMAND_PAUSE: Duration = Duration::from_millis(500);
@@ -19,7 +19,7 @@ impl State {
     pub(super) async fn restore_when_started(
         &self,
         hook: &Hook,
-        input: &File,
+        input: &HookInput,
     ) -> Result<(), Failure> {
         tokio::select! {
             result = self.repeat_while_starting(hook, input) => result,
@@ -27,7 +27,7 @@ impl State {
         }
     }
 
-    async fn repeat_while_starting(&self, hook: &Hook, input: &File) -> Result<(), Failure> {
+    async fn repeat_while_starting(&self, hook: &Hook, input: &HookInput) -> Result<(), Failure> {
         let Context { program, args, .. } = &*self.context;
         // A program may listen long before it reads a request. A second request could overwrite newer data.
         let (timeout, pause) = match hook {
