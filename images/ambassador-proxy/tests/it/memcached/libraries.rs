@@ -355,6 +355,7 @@ fn a_short_stall_only_delays_a_php_session() {
     std::thread::scope(|scope| {
         let user = scope.spawn(|| visit("guest"));
         wait_until("PHP waits", || proxy.metric(&series) > previous_requests);
+        #[expect(clippy::disallowed_methods, reason = "this is the length of the stall")]
         std::thread::sleep(Duration::from_secs(1));
         pool.servers[owner].thaw();
         assert_eq!(user.join().unwrap(), "ada");
