@@ -19,7 +19,7 @@ const IMAGE: &str = concat!("container-init:", env!("CARGO_PKG_VERSION"));
 const SEEN_WITHIN: Duration = Duration::from_secs(60);
 
 /// Installs the binary of the image, with its links, into a new directory.
-fn install() -> Result<TempDir> {
+pub(crate) fn install() -> Result<TempDir> {
     let dir = tempfile::tempdir()?;
     let user = format!("--user={}", fs::metadata(dir.path())?.uid());
     let mount = format!("--volume={}:/init", dir.path().display());
@@ -46,7 +46,7 @@ fn manual_commands() -> Vec<String> {
         .collect()
 }
 
-fn words(command: &str) -> Vec<&str> {
+pub(crate) fn words(command: &str) -> Vec<&str> {
     command.split(' ').collect()
 }
 
@@ -59,7 +59,7 @@ fn run_detached(command: &str) -> Result<Container> {
 }
 
 /// Repeats a `docker` command until it succeeds and prints this text.
-fn wait_for_output(arguments: &[&str], text: &str) -> Result<()> {
+pub(crate) fn wait_for_output(arguments: &[&str], text: &str) -> Result<()> {
     let mut last = String::new();
     wait::until(text, SEEN_WITHIN, || {
         let result = docker(arguments);
