@@ -61,10 +61,19 @@ impl DiskSpace {
         }
     }
 
-    /// Whether this many bytes fit. They always do if the file system reports no size.
+    /// How many bytes fit. There is no limit if the file system reports no size.
+    #[must_use]
+    pub fn free_bytes(self) -> u64 {
+        match self.total_bytes {
+            0 => u64::MAX,
+            _ => self.free_bytes,
+        }
+    }
+
+    /// Whether this many bytes fit.
     #[must_use]
     pub fn has_room_for(self, bytes: u64) -> bool {
-        self.total_bytes == 0 || self.free_bytes >= bytes
+        self.free_bytes() >= bytes
     }
 
     /// Whether the file system has no free inode, or less free space than the threshold.

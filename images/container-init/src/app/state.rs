@@ -26,7 +26,7 @@ use crate::supervisor::Event;
 use failure::SaveFailure;
 use kept::{keep_previous, keep_unread};
 use refusal::Refusals;
-use spool::{Spool, is_on_full_disk};
+use spool::{Spool, is_on_full_disk, watch_disk};
 
 /// Time within which the supervisor notices the exit of a program whose connection has just broken.
 const EXIT_NOTICED_WITHIN: Duration = Duration::from_millis(500);
@@ -384,9 +384,9 @@ impl State {
     fn collect_state(&self) -> Result<File> {
         let spool = self.spool();
         if let Some(saved) = spool.on_disk_for_save() {
-            let result = self.run_save_hook(&saved);
+            let (result, was_full) = self.block_on(watch_disk(&saved, self.run_save_hook(&saved)));
             // A hook may ignore a failed write, so its success does not prove that the output is complete.
-            if !is_on_full_disk(&saved) {
+            if !was_full {
                 result?;
                 return Ok(spool.make_room_for_copy(saved)?);
             }
@@ -397,7 +397,7 @@ impl State {
         }
 
         let saved = spool.in_memory()?;
-        self.run_save_hook(&saved)?;
+        self.block_on(self.run_save_hook(&saved))?;
         Ok(saved)
     }
 
@@ -414,10 +414,10 @@ impl State {
         !self.context.args.restores_first() || self.context.program.is_external()
     }
 
-    fn run_save_hook(&self, saved: &File) -> Result<()> {
+    async fn run_save_hook(&self, saved: &File) -> Result<()> {
         let Context { program, args, .. } = &*self.context;
         let request = program.run_hook(self.save_hook()?, None, Some(saved), args.hook_timeout);
-        Ok(self.block_on(request)?)
+        Ok(request.await?)
     }
 
     /// Waits for a check or a hook. A paused program runs meanwhile, so that it can respond.

@@ -138,13 +138,19 @@ fn http_hooks_pass_the_state_without_holding_it_in_memory() {
 fn a_state_that_fits_only_once_is_saved() {
     for (save, disk_kib, state_kib) in [
         ("cat data", 9000, 4600),
-        // These hooks need the space for themselves. The second one ignores that its output is cut off.
+        // These hooks need the space for themselves. The last two ignore that their output is cut off.
         (
             "cp data state/own && cat state/own && rm state/own",
             4200,
             2200,
         ),
         ("cp data state/own; cat state/own; rm state/own", 300, 200),
+        // The disk has plenty of room before and after this hook.
+        (
+            "cp data state/own; sleep 1; cat state/own; rm state/own",
+            9000,
+            6000,
+        ),
     ] {
         let dir = tempdir().unwrap();
         let flags = [&format!("--save=exec:{save}"), NO_RESTORE];

@@ -7,12 +7,19 @@
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::path::Path;
+use std::pin::pin;
+use std::time::Duration;
+
+use disk_space::{DiskSpace, User};
+use tokio::time::timeout;
 
 use super::kept;
 use crate::scratch;
 
 /// A disk with less free space counts as full. A large write can fail although some blocks are left.
 const FREE_BYTES_MIN: u64 = 4 << 20;
+/// Few disks take more than [`FREE_BYTES_MIN`] in this time.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(2);
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// Creates the temporary files for a state.
@@ -89,12 +96,30 @@ pub(super) fn is_on_full_disk(file: &File) -> bool {
     !has_room(file, 0)
 }
 
-/// Whether the file system of a file has room for further bytes. One that reports no size, such as that of the files
-/// in memory, has no limit.
+/// Runs a hook that writes to `output`, and returns whether the disk may have been full at any time.
+///
+/// A hook may fill the disk with a file of its own, ignore a failed write, and delete its file. The disk has room again
+/// then, so the least room for the output is sampled while the hook runs.
+pub(super) async fn watch_disk<T>(output: &File, hook: impl Future<Output = T>) -> (T, bool) {
+    let written_bytes = || output.metadata().map_or(0, |it| it.len());
+    let room_bytes = || written_bytes().saturating_add(free_bytes(output));
+
+    let mut hook = pin!(hook);
+    let mut room_bytes_min = u64::MAX;
+    loop {
+        let result = timeout(SAMPLE_INTERVAL, &mut hook).await;
+        room_bytes_min = room_bytes_min.min(room_bytes());
+        if let Ok(result) = result {
+            return (result, room_bytes_min < written_bytes() + FREE_BYTES_MIN);
+        }
+    }
+}
+
+/// Whether the file system of a file has room for further bytes.
 fn has_room(file: &File, bytes: u64) -> bool {
-    let Ok(disk) = rustix::fs::fstatvfs(file) else {
-        return true;
-    };
-    let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
-    disk.f_blocks == 0 || free_bytes >= bytes.saturating_add(FREE_BYTES_MIN)
+    free_bytes(file) >= bytes.saturating_add(FREE_BYTES_MIN)
+}
+
+fn free_bytes(file: &File) -> u64 {
+    DiskSpace::of_file(file, User::Unprivileged).map_or(u64::MAX, DiskSpace::free_bytes)
 }
