@@ -6,6 +6,7 @@
 
 mod beans;
 mod details;
+mod meter;
 #[cfg(test)]
 mod tests;
 
@@ -18,9 +19,10 @@ use jmx::{AttributeInfo, ObjectName, Value};
 use jmx_rules::{JmxConfig, RuleCounters, Rules, Selection};
 use nix::unistd::Pid;
 
-use crate::memory::{Account, Evicted, Usage};
+use crate::memory::{Account, Evicted};
 use beans::Beans;
 use details::DetailsReader;
+use meter::{Meter, Pass};
 
 /// A JVM that is scraped again and again.
 #[derive(Debug)]
@@ -175,30 +177,23 @@ impl Collector {
         };
         self.beans
             .renew(session, &self.queries, &mut self.selection, deadline)?;
-        let beans_usage = self.beans.usage();
-        let charge = |usage: Usage| match &self.account {
-            Some(account) => account.charge_blocking(beans_usage + usage),
-            None => Ok(()),
+        let mut scrape = loop {
+            let mut scrape = self.rules.scrape();
+            let mut meter = Meter::new(self.account.as_deref(), self.beans.usage())?;
+            session.set_read_ahead(meter.is_reserved());
+            self.beans.read(
+                session,
+                &mut self.selection,
+                deadline,
+                &mut |name, attributes| {
+                    scrape.bean(name, attributes);
+                    meter.count(&mut scrape);
+                },
+            )?;
+            if meter.finish(&scrape)? == Pass::Complete {
+                break scrape;
+            }
         };
-        charge(Usage::default())?;
-
-        // Calls that were sent cannot be cancelled, so after an eviction their replies are read and discarded.
-        let mut running = Some(self.rules.scrape());
-        self.beans.read(
-            session,
-            &mut self.selection,
-            deadline,
-            &mut |name, attributes| {
-                let Some(scrape) = &mut running else { return };
-                scrape.bean(name, attributes);
-                if charge(Usage::of_rules(scrape.size())).is_err()
-                    && let Some(scrape) = running.take()
-                {
-                    scrape.abandon();
-                }
-            },
-        )?;
-        let mut scrape = running.ok_or(Evicted)?;
         if let Some(reader) = &mut self.details {
             let mut details = reader.read(session, deadline);
             details.resident_bytes = self.pid.and_then(details::resident_bytes);

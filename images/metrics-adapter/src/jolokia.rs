@@ -17,7 +17,7 @@ use tracing::debug;
 use crate::config::Remote;
 use crate::http_source::{BodyCost, HttpSource};
 use crate::memory::{Account, Evicted, Usage};
-use crate::scrape::{Failure, Scraped, blocking};
+use crate::scrape::{Failure, Scraped};
 
 #[cfg(test)]
 mod tests;
@@ -105,7 +105,7 @@ impl Jolokia {
     /// The agent does not respond, or its response is invalid.
     pub async fn scrape(&self) -> Result<Scraped, Failure> {
         let body = self.post(self.request.clone()).await?;
-        let beans = match blocking(move || beans(&body)).await? {
+        let beans = match self.account.run(move || beans(&body)).await? {
             Ok(beans) => beans,
             Err(failure) => self.read_one_by_one().await.map_err(|_| failure)?,
         };
@@ -118,7 +118,7 @@ impl Jolokia {
         }
         let account = Arc::clone(&self.account);
         let state = Arc::clone(&self.state);
-        let scraped = blocking(move || {
+        let scraped = self.account.run(move || {
             let mut state = state.lock();
             let families = state.apply(beans, &account);
             Ok(Scraped {
@@ -152,23 +152,24 @@ impl Jolokia {
     async fn read_one_by_one(&self) -> Result<Beans, Failure> {
         let searches = self.request.replace(r#""read""#, r#""search""#);
         let body = self.post(searches).await?;
-        let reads = blocking(move || reads(&body)).await??;
+        let reads = self.account.run(move || reads(&body)).await??;
         let body = self.post(reads).await?;
-        blocking(move || {
-            let mut responses = responses(&body)?;
-            responses.retain(|response| response["status"] == 200);
-            if responses.is_empty() {
-                return Err(Failure("Jolokia can read none of the beans".to_owned()));
-            }
-            beans_of(&responses)
-        })
-        .await?
+        self.account
+            .run(move || {
+                let mut responses = responses(&body)?;
+                responses.retain(|response| response["status"] == 200);
+                if responses.is_empty() {
+                    return Err(Failure("Jolokia can read none of the beans".to_owned()));
+                }
+                beans_of(&responses)
+            })
+            .await?
     }
 
     async fn list(&self) -> Result<(), Failure> {
         let body = self.post(r#"{"type":"list"}"#.to_owned()).await?;
         let infos_bytes = body.len() * INFOS_GROWTH;
-        let infos = blocking(move || infos(&body)).await??;
+        let infos = self.account.run(move || infos(&body)).await??;
 
         let mut state = self.state();
         state.infos = infos;

@@ -21,7 +21,7 @@ use tracing::debug;
 use crate::config::JsonConfig;
 use crate::http_source::{BodyCost, HttpSource};
 use crate::memory::{Account, Usage};
-use crate::scrape::{Failure, Scraped, blocking};
+use crate::scrape::{Failure, Scraped};
 
 #[cfg(test)]
 mod tests;
@@ -91,7 +91,7 @@ impl Json {
                 &account,
             )
         };
-        let families = blocking(parse).await??;
+        let families = self.account.run(parse).await??;
         Ok(Scraped {
             page: None,
             families,

@@ -9,6 +9,7 @@
 //! Parsing and rendering borrow pages, so an eviction would free nothing meanwhile. All three need the [`Turn`].
 
 mod account;
+mod thread;
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Weak};
@@ -21,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use account::Release;
-pub(crate) use account::{Account, Usage};
+pub(crate) use account::{Account, Allowance, Usage};
 
 /// Memory of the idle process.
 const BASE_BYTES: usize = 4 << 20;
@@ -88,7 +89,7 @@ pub(crate) struct Content {
     pub(crate) body_bytes: usize,
     /// The memory for storing the parsed page and writing it once.
     pub(crate) page_bytes: usize,
-    /// The part of that memory for writing.
+    /// The part of that memory for writing. 0 for other types of input, whose eviction would not shrink the process.
     pub(crate) writing_bytes: usize,
 }
 
@@ -181,6 +182,7 @@ fn largest_beyond(
     let size = |slot: &Slot| slot.with(|it| it.expected_bytes()).ok();
     slots
         .iter()
+        .filter(|slot| slot.with(bytes).is_ok_and(|bytes| bytes > 0))
         .max_by_key(|slot| (size(slot), &slot.input))
         .cloned()
 }

@@ -202,7 +202,12 @@ impl Pulled {
         limits: PullLimits,
         context: InputContext,
     ) -> anyhow::Result<Arc<Self>> {
-        let account = Account::new(&config.title());
+        let mut account = Account::new(&config.title());
+        // Targets of `/probe` are too many for a thread each.
+        if context.permits.is_none() {
+            account = account.with_own_thread();
+        }
+        let account = Arc::new(account);
         let source = Source::new(&config, &limits, &account)?;
         Ok(Arc::new(Self {
             host: Host::of(&config),
@@ -457,7 +462,11 @@ impl Pulled {
         let mut scrape = std::pin::pin!(async {
             match absence {
                 Some(failure) => Err(failure),
-                None => self.source.scrape(start + self.time_limit(), timeout).await,
+                None => {
+                    self.source
+                        .scrape(&self.account, start + self.time_limit(), timeout)
+                        .await
+                }
             }
         });
         let mut is_failure_counted = false;

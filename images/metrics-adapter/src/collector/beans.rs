@@ -30,7 +30,7 @@ const SHARED_MAX: usize = 32;
 const BEAN_BYTES: usize = 256;
 
 /// Estimated memory of a value that an additional connection has read ahead.
-const VALUE_BYTES: usize = 64;
+const VALUE_BYTES: usize = 96;
 
 /// Receives the attributes of a bean.
 pub(super) type OnBean<'a> = dyn FnMut(&ObjectName, &[(&AttributeInfo, &Value)]) + 'a;

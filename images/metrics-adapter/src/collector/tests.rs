@@ -9,7 +9,7 @@ use jmx::session::methods;
 use jmx_rules::JmxConfig;
 use parking_lot::Mutex;
 
-use super::Collector;
+use super::{Collector, ScrapeError};
 
 /// Beans and their attributes; a name that starts with `Odd` has a value of no use.
 type Beans = Arc<Mutex<BTreeMap<String, Vec<&'static str>>>>;

@@ -8,10 +8,14 @@ use std::sync::{Arc, OnceLock};
 use exposition::Family;
 use parking_lot::Mutex;
 
+use super::thread::InputThread;
 use super::{BUDGET, Evicted, Slot};
+use crate::scrape::{Failure, blocking};
 
 /// The budget is checked each time an input has grown by this much.
 const STEP_BYTES: usize = 64 << 10;
+/// An input may exceed its reserved memory by the limit divided by this number, before it has to measure its size.
+const UNMEASURED_SHARE: usize = 64;
 /// Memory of a sample in a family, without the text of its labels.
 const SAMPLE_BYTES: usize = 40;
 /// Length of a sample's line, without its name and labels.
@@ -26,12 +30,21 @@ pub(crate) struct Usage {
     pub(crate) transient: usize,
 }
 
+/// The size to which a scrape may grow without knowing that its end fits.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Allowance {
+    pub(crate) reserved_bytes: usize,
+    growth_bytes: usize,
+}
+
 /// The share of one input in the budget.
 #[derive(Debug)]
 pub(crate) struct Account {
     input: String,
     state: Mutex<State>,
     release: Arc<Release>,
+    /// `None` if the input uses the shared threads.
+    thread: Option<InputThread>,
 }
 
 /// Frees the caches of an input that is not being scraped. A running scrape frees them by itself.
@@ -45,6 +58,8 @@ struct State {
     peak: Usage,
     /// The size of the last good scrape, or the most that any later one has reached.
     known_bytes: usize,
+    /// The last complete size that has fitted, or 0 after an eviction.
+    reserved_bytes: usize,
 }
 
 // === impl Usage ===
@@ -84,21 +99,50 @@ impl std::ops::Add for Usage {
     }
 }
 
+// === impl Allowance ===
+
+impl Allowance {
+    pub(crate) fn covers(self, usage: Usage) -> bool {
+        usage.total() <= self.reserved_bytes + self.growth_bytes
+    }
+}
+
 // === impl Account ===
 
 impl Account {
-    pub(crate) fn new(input: &str) -> Arc<Self> {
+    pub(crate) fn new(input: &str) -> Self {
         let release = Arc::default();
         let state = State {
             slot: BUDGET.slot_with_release(input, Arc::clone(&release)),
             peak: Usage::default(),
             known_bytes: 0,
+            reserved_bytes: 0,
         };
-        Arc::new(Self {
+        Self {
             input: input.to_owned(),
             state: Mutex::new(state),
             release,
-        })
+            thread: None,
+        }
+    }
+
+    /// Gives the input a thread of its own, if there is a memory limit.
+    pub(crate) fn with_own_thread(self) -> Self {
+        Self {
+            thread: BUDGET.limit_bytes.map(|_| InputThread::default()),
+            ..self
+        }
+    }
+
+    /// Runs a slow part of a scrape on a thread that may block.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Failure> {
+        match &self.thread {
+            Some(thread) => thread.run(work).await,
+            None => blocking(work).await,
+        }
     }
 
     /// Sets the function that frees the input's caches after an eviction. It must not wait for a scrape.
@@ -111,6 +155,7 @@ impl Account {
         let mut state = self.state.lock();
         state.peak = Usage::default();
         if state.slot.ensure_kept().is_err() {
+            state.reserved_bytes = 0;
             state.slot = BUDGET.slot_with_release(&self.input, Arc::clone(&self.release));
         }
     }
@@ -129,6 +174,22 @@ impl Account {
             BUDGET.make_room_blocking();
         }
         self.state.lock().slot.ensure_kept()
+    }
+
+    /// Like [`Account::charge_blocking`], for the complete size of a scrape.
+    pub(crate) fn reserve_blocking(&self, usage: Usage) -> Result<(), Evicted> {
+        self.charge_blocking(usage)?;
+        self.state.lock().reserved_bytes = usage.total();
+        Ok(())
+    }
+
+    /// `None` without a memory limit.
+    pub(crate) fn allowance(&self) -> Option<Allowance> {
+        let limit = BUDGET.limit_bytes?;
+        Some(Allowance {
+            reserved_bytes: self.state.lock().reserved_bytes,
+            growth_bytes: limit / UNMEASURED_SHARE,
+        })
     }
 
     /// Returns whether the scrape has grown by another step.
@@ -150,14 +211,12 @@ impl Account {
 
     /// Replaces the input's result, and returns the slot that has it.
     pub(crate) fn store(&self, families: Vec<Family>) -> Result<Arc<Slot>, Evicted> {
-        let writing_bytes = families.iter().map(text_bytes).sum();
         let mut state = self.state.lock();
         let stored = state.slot.with(|it| {
             it.families = Arc::new(families);
             it.page_bytes = state.peak.kept;
             it.body_bytes = state.peak.transient;
             it.known_bytes = state.peak.total();
-            it.writing_bytes = writing_bytes;
         });
         // The scrape may have held its caches during the eviction, without noticing it any more.
         stored.inspect_err(|_| self.release.run())?;
@@ -165,14 +224,6 @@ impl Account {
         state.known_bytes = state.peak.total();
         Ok(Arc::clone(&state.slot))
     }
-}
-
-/// The length of a family in a response.
-fn text_bytes(family: &Family) -> usize {
-    let lines = family.samples.iter();
-    lines
-        .map(|(labels, _)| LINE_BYTES + family.name.len() + labels.as_str().len())
-        .sum()
 }
 
 // === impl Release ===

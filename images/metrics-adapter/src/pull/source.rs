@@ -14,7 +14,7 @@ use crate::jolokia::Jolokia;
 use crate::json::Json;
 use crate::memory::Account;
 use crate::prometheus::Prometheus;
-use crate::scrape::{Failure, Scraped, blocking};
+use crate::scrape::{Failure, Scraped};
 
 /// Time limit for the calls of a JMX scrape. It is never reached: a call ends with its result or with its connection.
 const NO_TIME_LIMIT: Duration = Duration::from_hours(24 * 365);
@@ -113,11 +113,16 @@ impl Source {
 
     /// Waits for the result as long as the connection lives. `end` only limits attaching to a JVM, and `timeout`
     /// is announced to a Prometheus input.
-    pub(super) async fn scrape(&self, end: Instant, timeout: Duration) -> Result<Scraped, Failure> {
+    pub(super) async fn scrape(
+        &self,
+        account: &Account,
+        end: Instant,
+        timeout: Duration,
+    ) -> Result<Scraped, Failure> {
         match self {
             Self::Jmx(jvm) => {
                 let jvm = Arc::clone(jvm);
-                blocking(move || jvm.lock().scrape(end)).await?
+                account.run(move || jvm.lock().scrape(end)).await?
             }
             Self::Jolokia(jolokia) => jolokia.scrape().await,
             Self::Json(json) => json.scrape().await,

@@ -33,6 +33,8 @@ pub struct Scrape<'a> {
     visited: usize,
     cached_beans: u64,
     jvm: JvmFamilies,
+    /// Number of samples that were counted and not kept.
+    discarded: usize,
     /// Total length of the names of all samples.
     name_bytes: usize,
     /// Total length of their labels.
@@ -88,6 +90,7 @@ impl<'a> Scrape<'a> {
             visited: 0,
             cached_beans: 0,
             jvm: JvmFamilies::default(),
+            discarded: 0,
             name_bytes: 0,
             label_bytes: 0,
         }
@@ -98,7 +101,7 @@ impl<'a> Scrape<'a> {
     pub fn size(&self) -> ScrapeSize {
         let held = self.rules.budget.held.used();
         ScrapeSize {
-            samples: self.samples.len(),
+            samples: self.discarded + self.samples.len(),
             name_bytes: self.name_bytes,
             label_bytes: self.label_bytes,
             // A quarter is added for the allocator and for the free places of tables.
@@ -106,9 +109,13 @@ impl<'a> Scrape<'a> {
         }
     }
 
-    /// Ends the scrape without a result, and frees all cached results.
-    pub fn abandon(self) {
-        self.rules.clear_cache();
+    /// Frees all samples and cached results, which still count in [`Scrape::size`]. The scrape is then only good for
+    /// measuring.
+    pub fn discard(&mut self) {
+        self.discarded += std::mem::take(&mut self.samples).len();
+        self.rules.beans = HashMap::new();
+        self.rules.plans = 0;
+        self.visited = 0;
     }
 
     /// The readable, wanted attributes of one bean with their values.
