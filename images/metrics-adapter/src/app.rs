@@ -213,7 +213,7 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
         handle.set_error_charts(PUSHED_ERROR_CHARTS);
         // The saved series are restored before the first line is read, so that they overwrite no new value. Until
         // then, lines wait in the sockets.
-        handle.keep_state(Arc::<Ingest>::clone(ingest));
+        ingest.keep_state(&handle, loaded.shared.save_dir.as_deref());
         start_reader(&handle, ingest)?;
     } else {
         handle.set_charts(PULLED_CHARTS);

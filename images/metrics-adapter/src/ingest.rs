@@ -26,6 +26,7 @@ mod counters;
 mod failures;
 mod fair_mutex;
 mod framing;
+mod outdated;
 mod reader;
 mod receive;
 mod rejections;
@@ -42,8 +43,10 @@ pub use counters::{
     ListenerCounters, Protocol, REASONS, RelayCounters, SingleWriterCounter, Transport,
 };
 pub use fair_mutex::FairMutex;
+pub(crate) use outdated::Revision;
 use reader::Reader;
 pub use rejections::Rejection;
+use saved_state::Saving;
 
 /// Longest wait for the end of the reader, which takes two seconds at most.
 const JOIN_MAX: Duration = Duration::from_secs(3);
@@ -98,6 +101,7 @@ pub struct Ingest {
     last_rejection: Mutex<Option<Rejection>>,
     /// The number of lines that had arrived before the last complete scrape.
     scraped_lines: AtomicU64,
+    saving: Saving,
     waker: Arc<Waker>,
     stopping: AtomicBool,
     phase: Mutex<Phase>,
@@ -148,6 +152,7 @@ impl Ingest {
             relays: reader.relay_counts(),
             last_rejection: Mutex::default(),
             scraped_lines: AtomicU64::new(0),
+            saving: Saving::default(),
             waker: reader.waker(),
             stopping: AtomicBool::new(false),
             phase: Mutex::new(Phase::Bound(Box::new(reader))),

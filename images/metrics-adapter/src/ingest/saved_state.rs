@@ -1,12 +1,16 @@
 //! Saves and restores the pushed series. The registry is locked for a slice of them at a time, and never during I/O.
 
 use std::io::{Read, Write};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, ensure};
-use management::SavedState;
+use management::{Handle, SavedState};
 use statsd::registry::{CopyCursor, Refused, SavedSeries};
 use tracing::warn;
 
+use super::outdated::{OutdatedMarker, Revision};
 use super::{Ingest, Locked};
 
 /// The version of the format of [`SavedSeries`].
@@ -14,6 +18,16 @@ const FORMAT_VERSION: u32 = 1;
 
 /// Maximum number of series that are copied or restored before the reader thread gets the lock again.
 const SLICE_SERIES: usize = 512;
+
+/// Tracks whether the file in `--save-dir` is up to date.
+#[derive(Debug, Default)]
+pub(super) struct Saving {
+    /// Unset without `--save-dir`.
+    marker: OnceLock<Arc<OutdatedMarker>>,
+    /// True only while a start restores an outdated file.
+    is_outdated: AtomicBool,
+    restores: AtomicU64,
+}
 
 /// Numbers of saved series that could not be restored.
 #[derive(Default)]
@@ -27,12 +41,26 @@ impl SavedState for Ingest {
         FORMAT_VERSION
     }
 
-    fn save(&self, output: &mut dyn Write) -> Result<()> {
+    fn before_save(&self, _file: Option<&Path>) -> Result<()> {
         if self.is_stopping() {
             // The reader still adds the lines that were in the sockets when the shutdown closed them.
             self.join();
         }
+        if let Some(marker) = self.saving.marker.get() {
+            marker.begin_save(self.revision());
+        }
+        Ok(())
+    }
 
+    fn after_save(&self, error: Option<&anyhow::Error>) {
+        if error.is_none()
+            && let Some(marker) = self.saving.marker.get()
+        {
+            marker.complete_save();
+        }
+    }
+
+    fn save(&self, output: &mut dyn Write) -> Result<()> {
         let mut cursor = CopyCursor::default();
         loop {
             let slice = self
@@ -58,11 +86,23 @@ impl SavedState for Ingest {
             series?;
         }
 
+        self.saving.restores.fetch_add(1, Ordering::Relaxed);
+        let is_outdated = self.saving.is_outdated.load(Ordering::Relaxed);
+        if is_outdated {
+            warn!(
+                "the last process did not save the values that it had shown; counters, histograms \
+                 and summaries start at zero, and gauges are restored"
+            );
+        }
+
         let mut left_out = LeftOut::default();
         let mut slice = Vec::new();
         let mut overflow_series = Vec::new();
         for series in parse_lines(&text) {
-            let series = series?;
+            let mut series = series?;
+            if is_outdated {
+                series.reset_cumulative();
+            }
             if series.is_overflow() {
                 overflow_series.push(series);
                 continue;
@@ -85,6 +125,32 @@ impl SavedState for Ingest {
 }
 
 impl Ingest {
+    /// Restores the series from `save_dir`, and lets the management interface save them.
+    pub(crate) fn keep_state(self: &Arc<Self>, handle: &Handle, save_dir: Option<&Path>) {
+        let is_outdated = save_dir.is_some_and(OutdatedMarker::exists_in);
+        self.saving
+            .is_outdated
+            .store(is_outdated, Ordering::Relaxed);
+        handle.keep_state(Arc::<Self>::clone(self));
+        self.saving.is_outdated.store(false, Ordering::Relaxed);
+
+        if let Some(dir) = save_dir {
+            let marker = OutdatedMarker::new(dir, self.revision());
+            self.saving.marker.get_or_init(|| Arc::new(marker));
+        }
+    }
+
+    /// Must be called before a response is sent, with the revision after its series were written.
+    pub(crate) async fn before_showing(&self, revision: Revision) {
+        if let Some(marker) = self.saving.marker.get() {
+            Arc::clone(marker).before_showing(revision).await;
+        }
+    }
+
+    pub(crate) fn revision(&self) -> Revision {
+        Revision(self.lines() + self.saving.restores.load(Ordering::Relaxed))
+    }
+
     fn restore_series(&self, series: &[SavedSeries], left_out: &mut LeftOut) {
         for slice in series.chunks(SLICE_SERIES) {
             let mut registry = self.registry.lock();

@@ -18,6 +18,7 @@ use statsd::registry::Cursor;
 use super::gather;
 use super::omitted::Omitted;
 use crate::config::Mode;
+use crate::ingest::Revision;
 use crate::memory::BUDGET;
 use crate::metrics;
 use crate::pull::{Deadlines, Pulled, Snapshot, merge};
@@ -54,6 +55,8 @@ pub(super) struct Rendered {
     pub(super) body: Vec<u8>,
     /// The number of pushed lines that had arrived before their series were written.
     pub(super) pushed_lines: u64,
+    /// The newest revision of those series that the body may have.
+    pub(super) revision: Revision,
 }
 
 // === impl Encoding ===
@@ -143,6 +146,7 @@ pub(super) async fn render(
     families(&mut page, &metrics::of_exporter(app)).await;
     let before = page.left_out();
     let mut pushed_lines = 0;
+    let mut revision = Revision::default();
     if let Some(ingest) = &app.ingest {
         pushed_lines = ingest.lines();
         let mut cursor = Cursor::default();
@@ -156,6 +160,7 @@ pub(super) async fn render(
             }
             tokio::task::yield_now().await;
         }
+        revision = ingest.revision();
     }
     let pushed = page.left_out();
     app.counters
@@ -173,7 +178,11 @@ pub(super) async fn render(
     app.counters
         .scrape_micros
         .fetch_add(micros, Ordering::Relaxed);
-    Rendered { body, pushed_lines }
+    Rendered {
+        body,
+        pushed_lines,
+        revision,
+    }
 }
 
 /// Borrows the results of all inputs, and adds the pages of Prometheus inputs. An input that was evicted has failed.

@@ -95,8 +95,11 @@ async fn metrics(app: &AppState, live: &Live, request: &Parts) -> Response {
         .collect();
     let shows_all = request.method == Method::GET && names.is_empty();
     let rendered = render::render(app, live, deadlines, encoding, names).await;
-    if shows_all && let Some(ingest) = &app.ingest {
-        ingest.set_scraped(rendered.pushed_lines);
+    if let Some(ingest) = &app.ingest {
+        ingest.before_showing(rendered.revision).await;
+        if shows_all {
+            ingest.set_scraped(rendered.pushed_lines);
+        }
     }
     response(app, request, rendered.body, encoding)
 }

@@ -1,5 +1,7 @@
 //! Pushed series survive a restart, and move between processes.
 
+mod crash;
+
 use std::fmt::Write as _;
 use std::fs;
 use std::io::Write;

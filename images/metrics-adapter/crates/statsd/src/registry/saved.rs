@@ -250,6 +250,33 @@ impl SavedSeries {
                 .is_some_and(|value| value == "true")
     }
 
+    /// Sets a counter, histogram or summary to zero. Other series keep their value.
+    pub fn reset_cumulative(&mut self) {
+        const ZERO: Number = Number(0.0);
+        match &mut self.value {
+            Value::Gauge(_) | Value::GaugeSum(_) | Value::Set => {}
+            Value::Counter(value) => *value = ZERO,
+            Value::Summary { sum, count, .. } => {
+                *sum = ZERO;
+                *count = ZERO;
+            }
+            Value::Histogram {
+                sum,
+                counts,
+                native,
+                ..
+            } => {
+                *sum = ZERO;
+                counts.fill(ZERO);
+                if let Some(native) = native {
+                    native.zero_count = ZERO;
+                    native.positive.clear();
+                    native.negative.clear();
+                }
+            }
+        }
+    }
+
     /// Checks that a registry could have had this series, so that it cannot make a page invalid.
     ///
     /// # Errors
