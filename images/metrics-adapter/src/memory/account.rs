@@ -17,7 +17,7 @@ const STEP_BYTES: usize = 64 << 10;
 /// An input may exceed its reserved memory by the limit divided by this number, before it has to measure its size.
 const UNMEASURED_SHARE: usize = 64;
 /// Memory of a sample in a family, without the text of its labels.
-const SAMPLE_BYTES: usize = 40;
+const SAMPLE_BYTES: usize = 56;
 /// Length of a sample's line, without its name and labels.
 const LINE_BYTES: usize = 16;
 
@@ -71,8 +71,9 @@ impl Usage {
         let text = count * LINE_BYTES + name_bytes + label_bytes;
         Self {
             kept: families,
-            // The previous result lives until the scrape ends, and a response copies the series to add labels.
-            transient: 2 * families + text,
+            // The previous result lives until the scrape ends, and a response copies the series to add labels and
+            // again to find duplicates. A growing text leaves as much free memory behind as it uses.
+            transient: 3 * families + 2 * text,
         }
     }
 
