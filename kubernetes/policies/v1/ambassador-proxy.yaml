@@ -84,10 +84,14 @@ spec:
               ]
             })
           }}] +
+          (object.metadata.?annotations[?"container-patterns/ambassador-proxy-cpu-limit"].hasValue() && isQuantity(object.metadata.?annotations[?"container-patterns/ambassador-proxy-cpu-limit"].value()) && quantity(object.metadata.?annotations[?"container-patterns/ambassador-proxy-cpu-limit"].value()).isLessThan(quantity("50m")) ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/ambassador-proxy-cpu-limit"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/ambassador-proxy-cpu-request"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/ambassador-proxy-cpu-request"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/ambassador-proxy-cpu-limit"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/cpu", value: object.metadata.?annotations[?"container-patterns/ambassador-proxy-cpu-limit"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/ambassador-proxy-memory-limit"].hasValue() && isQuantity(object.metadata.?annotations[?"container-patterns/ambassador-proxy-memory-limit"].value()) && quantity(object.metadata.?annotations[?"container-patterns/ambassador-proxy-memory-limit"].value()).isLessThan(quantity("32Mi")) ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/ambassador-proxy-memory-limit"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/ambassador-proxy-memory-request"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/ambassador-proxy-memory-request"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/ambassador-proxy-memory-limit"].hasValue() ?

@@ -96,10 +96,14 @@ spec:
             [JSONPatch{op: "add", path: "/spec/initContainers/0/securityContext/runAsGroup", value: object.spec.containers[0].?securityContext.?runAsGroup.value()}] : []) +
           (object.spec.containers[0].?securityContext.?runAsNonRoot.hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/securityContext/runAsNonRoot", value: object.spec.containers[0].?securityContext.?runAsNonRoot.value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/container-init-cpu-limit"].hasValue() && isQuantity(object.metadata.?annotations[?"container-patterns/container-init-cpu-limit"].value()) && quantity(object.metadata.?annotations[?"container-patterns/container-init-cpu-limit"].value()).isLessThan(quantity("10m")) ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/container-init-cpu-limit"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/container-init-cpu-request"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/container-init-cpu-request"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/container-init-cpu-limit"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/cpu", value: object.metadata.?annotations[?"container-patterns/container-init-cpu-limit"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/container-init-memory-limit"].hasValue() && isQuantity(object.metadata.?annotations[?"container-patterns/container-init-memory-limit"].value()) && quantity(object.metadata.?annotations[?"container-patterns/container-init-memory-limit"].value()).isLessThan(quantity("16Mi")) ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/container-init-memory-limit"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/container-init-memory-request"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/container-init-memory-request"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/container-init-memory-limit"].hasValue() ?

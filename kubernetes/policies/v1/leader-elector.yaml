@@ -132,10 +132,14 @@ spec:
               ]
             })
           }}] +
+          (object.metadata.?annotations[?"container-patterns/leader-elector-cpu-limit"].hasValue() && isQuantity(object.metadata.?annotations[?"container-patterns/leader-elector-cpu-limit"].value()) && quantity(object.metadata.?annotations[?"container-patterns/leader-elector-cpu-limit"].value()).isLessThan(quantity("20m")) ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/leader-elector-cpu-limit"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/leader-elector-cpu-request"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/leader-elector-cpu-request"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/leader-elector-cpu-limit"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/cpu", value: object.metadata.?annotations[?"container-patterns/leader-elector-cpu-limit"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/leader-elector-memory-limit"].hasValue() && isQuantity(object.metadata.?annotations[?"container-patterns/leader-elector-memory-limit"].value()) && quantity(object.metadata.?annotations[?"container-patterns/leader-elector-memory-limit"].value()).isLessThan(quantity("16Mi")) ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/leader-elector-memory-limit"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/leader-elector-memory-request"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/leader-elector-memory-request"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/leader-elector-memory-limit"].hasValue() ?

@@ -97,10 +97,14 @@ spec:
             [JSONPatch{op: "add", path: "/spec/initContainers/0/securityContext/runAsGroup", value: object.spec.containers[0].?securityContext.?runAsGroup.value()}] : []) +
           (object.spec.containers[0].?securityContext.?runAsNonRoot.hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/securityContext/runAsNonRoot", value: object.spec.containers[0].?securityContext.?runAsNonRoot.value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/log-sidecar-cpu-limit"].hasValue() && isQuantity(object.metadata.?annotations[?"container-patterns/log-sidecar-cpu-limit"].value()) && quantity(object.metadata.?annotations[?"container-patterns/log-sidecar-cpu-limit"].value()).isLessThan(quantity("50m")) ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/log-sidecar-cpu-limit"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/log-sidecar-cpu-request"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/log-sidecar-cpu-request"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/log-sidecar-cpu-limit"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/cpu", value: object.metadata.?annotations[?"container-patterns/log-sidecar-cpu-limit"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/log-sidecar-memory-limit"].hasValue() && isQuantity(object.metadata.?annotations[?"container-patterns/log-sidecar-memory-limit"].value()) && quantity(object.metadata.?annotations[?"container-patterns/log-sidecar-memory-limit"].value()).isLessThan(quantity("32Mi")) ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/log-sidecar-memory-limit"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/log-sidecar-memory-request"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/log-sidecar-memory-request"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/log-sidecar-memory-limit"].hasValue() ?

@@ -97,10 +97,14 @@ spec:
               ]
             })
           }}] +
+          (object.metadata.?annotations[?"container-patterns/metrics-adapter-cpu-limit"].hasValue() && isQuantity(object.metadata.?annotations[?"container-patterns/metrics-adapter-cpu-limit"].value()) && quantity(object.metadata.?annotations[?"container-patterns/metrics-adapter-cpu-limit"].value()).isLessThan(quantity("20m")) ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/metrics-adapter-cpu-limit"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/metrics-adapter-cpu-request"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/cpu", value: object.metadata.?annotations[?"container-patterns/metrics-adapter-cpu-request"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/metrics-adapter-cpu-limit"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/cpu", value: object.metadata.?annotations[?"container-patterns/metrics-adapter-cpu-limit"].value()}] : []) +
+          (object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-limit"].hasValue() && isQuantity(object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-limit"].value()) && quantity(object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-limit"].value()).isLessThan(quantity("32Mi")) ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-limit"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-request"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-request"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-limit"].hasValue() ?
