@@ -9,6 +9,7 @@ use super::journal::Journal;
 const README: &str = "images/container-init/README.md";
 const INIT: &str = "demo-app-1 /init/container-init";
 const REDIS: &str = "docker exec demo-app-1 redis-cli";
+const SECOND_REDIS: &str = "docker exec demo-second-1 redis-cli";
 /// Sends a signal to the children of container-init.
 const SIGNAL_PROGRAM: &str = r#"docker exec demo-app-1 sh -c 'kill -$0 $(grep -ls "^PPid:.1$" /proc/[0-9]*/status | cut -d/ -f3)'"#;
 
@@ -227,4 +228,60 @@ fn new_secret() -> Result<()> {
             .iter()
             .any(|word| file.to_lowercase().contains(word))
     })
+}
+
+/// Adds a second Redis of the example, whose `--save-dir` is another directory of the same volume.
+fn start_second_redis(it: &Deployment) -> Result<()> {
+    it.run("sed 's|/state|/state/second|g' shared/start.sh > shared/second.sh")?;
+    it.configure(
+        "second",
+        "image: 'redis:7.2', entrypoint: [sh], command: [/shared/second.sh], \
+         volumes: ['init:/init:ro', 'state:/state', './shared:/shared']",
+    )?;
+    it.run("docker compose up -d second")
+}
+
+#[test]
+fn neighbour() -> Result<()> {
+    cell(
+        "two programs with their own directories on one volume each get their own state back",
+        |it| {
+            start_redis(it)?;
+            start_second_redis(it)?;
+            it.reader
+                .wait_for(&format!("{SECOND_REDIS} set apple green"), "OK")?;
+
+            it.run(
+                "docker compose stop app; docker compose stop second
+                 docker compose up -d --no-deps --force-recreate --renew-anon-volumes app second",
+            )?;
+            it.reader
+                .wait_for(&format!("{SECOND_REDIS} get apple"), "green")?;
+            check_apple(it, "red")?;
+            it.status(INIT).is_ok()
+        },
+    )
+}
+
+#[test]
+fn restore() -> Result<()> {
+    cell(
+        "a backup opens in another directory beside production, which keeps its newer data",
+        |it| {
+            start_redis(it)?;
+            it.run(&format!(
+                "docker exec demo-app-1 mkdir /state/second
+                 docker exec {INIT} ctl state save /state/second/container-init.state
+                 {REDIS} set apple green"
+            ))?;
+
+            start_second_redis(it)?;
+            it.reader
+                .wait_for(&format!("{SECOND_REDIS} get apple"), "red")?;
+            it.run("docker compose stop second")?;
+            move_redis(it)?;
+            check_apple(it, "green")?;
+            it.status(INIT).is_ok()
+        },
+    )
 }

@@ -272,3 +272,53 @@ fn new_secret() -> Result<()> {
         },
     )
 }
+
+#[test]
+fn neighbour() -> Result<()> {
+    cell(
+        "a group with its own peers and secret elects its own leader on the same network",
+        |it| {
+            prepare(it)?;
+            let journal = start(it)?;
+            let tokens = it.journal.results()?;
+
+            it.run(
+                "mkdir staging; openssl rand -hex 16 > staging/peer-secret
+                 sed '/^peers-dns/d; /^expect/d' elector/leader-elector.yml > staging/leader-elector.yml
+                 docker run -d --name demo-staging --network demo-peers --network-alias staging -p 127.0.0.1:4040:4040 \\
+                   -v \"$PWD/staging:/etc/leader-elector:ro\" -v \"$PWD/api:/api:ro\" leader-elector:0.1.0 \\
+                   --config=/etc/leader-elector/leader-elector.yml --id=staging --peers=staging=staging:4041",
+            )?;
+            it.reader.wait_for(
+                "curl -s -X POST -H \"Authorization: Bearer $(cat api/token)\" localhost:4040/becomeLeader",
+                r#"{"leader":true,..."#,
+            )?;
+
+            check_unharmed(it, &journal)?;
+            ensure!(it.journal.results()? == tokens, "the leader has changed");
+            Ok(())
+        },
+    )
+}
+
+#[test]
+fn restore() -> Result<()> {
+    cell(
+        "members that start with empty data directories issue a higher token",
+        |it| {
+            prepare(it)?;
+            start(it)?;
+            let tokens = it.journal.results()?;
+            for project in PROJECTS {
+                it.run(&format!("docker compose -p {project} down --volumes"))?;
+            }
+
+            for project in PROJECTS {
+                it.run(&format!("docker compose -p {project} up -d"))?;
+            }
+            leader(it)?;
+            ensure!(it.journal.results()? != tokens, "no new token was issued");
+            Ok(())
+        },
+    )
+}

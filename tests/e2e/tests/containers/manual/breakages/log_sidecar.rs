@@ -224,3 +224,63 @@ fn new_secret() -> Result<()> {
         },
     )
 }
+
+#[test]
+fn neighbour() -> Result<()> {
+    const OF_BILLING: &str = "--config /etc/log-sidecar/billing.yml";
+    cell(
+        "another service saves and prunes in the same bucket, and each line stays",
+        |it| {
+            prepare_with_bucket(it)?;
+            it.run(&format!(
+                "mkdir billing; echo invoice > billing/app.log
+                 sed 's/stream: web/stream: billing/' {CONFIG} > log-sidecar/billing.yml"
+            ))?;
+            it.configure(
+                "billing",
+                "image: 'log-sidecar:0.1.0', command: [--config, /etc/log-sidecar/billing.yml], \
+                 environment: {AWS_SHARED_CREDENTIALS_FILE: /etc/log-sidecar/credentials}, \
+                 volumes: ['./billing:/logs:ro', './log-sidecar:/etc/log-sidecar:ro', '/var/lib/log-sidecar']",
+            )?;
+            start(it)?;
+            let invoices = format!("docker exec {LOGS} cat | grep -x invoice");
+            eventually(|| it.run(&invoices))?;
+
+            // `prune` takes an unsealed log for finished after twice this time, also one of the other service.
+            it.run("docker stop demo-billing-1; sed -i 's/age: 2s/age: 1s, idle: 1s/' log-sidecar/billing.yml")?;
+            eventually(|| it.run(&format!("docker exec {LOGS} cat --stream web | grep -c .")))?;
+            it.pause_clients()?;
+            eventually(|| {
+                it.run(&format!(
+                    "sleep 5; docker exec {LOGS} prune {OF_BILLING} --keep 1s; ! {invoices}"
+                ))
+            })?;
+            it.resume_clients()?;
+            check_unharmed(it)
+        },
+    )
+}
+
+#[test]
+fn restore() -> Result<()> {
+    const SAVED: &str = "docker exec -w /disks/saved demo-disks-1 sh -ec";
+    cell(
+        "after a restore of the store, a start without the journal uploads the missing lines once",
+        |it| {
+            prepare(it)?;
+            it.small_volume("saved", "64m")?;
+            start(it)?;
+            check_archive(it)?;
+            it.run(&format!(
+                "docker stop demo-logs-1; {SAVED} 'cp -a store backup'; docker start demo-logs-1"
+            ))?;
+            check_archive(it)?;
+
+            it.run(&format!(
+                "docker stop demo-logs-1; {SAVED} 'rm -r store journal; mv backup store'; docker start demo-logs-1"
+            ))?;
+            check_unharmed(it)?;
+            it.run(&format!("docker exec {LOGS} verify"))
+        },
+    )
+}

@@ -224,3 +224,72 @@ fn new_secret() -> Result<()> {
         },
     )
 }
+
+/// Starts the adapter and a second one, each with its own `--save-dir` on one volume.
+fn start_with_staging(it: &Deployment) -> Result<()> {
+    prepare(it)?;
+    it.add("volumes: {saved: {}}")?;
+    for service in ["metrics", "staging"] {
+        it.configure(
+            service,
+            &format!(
+                "image: 'metrics-adapter:0.1.0', volumes: ['saved:/var/lib/metrics-adapter'], \
+                 environment: {{METRICS_ADAPTER_SAVE_DIR: /var/lib/metrics-adapter/{service}}}"
+            ),
+        )?;
+    }
+    it.configure("staging", "command: [--statsd-listen, ':8125']")?;
+    it.run("docker compose up -d staging")?;
+    start(it)
+}
+
+fn check_staging(it: &Deployment, sales: usize) -> Result<()> {
+    let scrape = "docker exec demo-app-1 python3 -c 'import urllib.request as web; \
+                  print(web.urlopen(\"http://staging:9102/metrics\").read().decode())'";
+    eventually(|| {
+        let exported = sum(&it.output(scrape)?, "pushed_sales")?;
+        ensure!(exported == sales, "staging has {exported} sales");
+        Ok(())
+    })
+}
+
+#[test]
+fn neighbour() -> Result<()> {
+    cell(
+        "two adapters with their own directories on one volume each keep their own counts",
+        |it| {
+            start_with_staging(it)?;
+            it.run("docker exec demo-app-1 bash -c 'echo \"pushed_sales:5000|c\" > /dev/udp/staging/8125'")?;
+            check_staging(it, 5000)?;
+
+            it.pause_clients()?;
+            it.run("docker stop demo-metrics-1; docker stop demo-staging-1")?;
+            it.run("docker start demo-metrics-1 demo-staging-1")?;
+            check_staging(it, 5000)?;
+            check_metric(it, "pushed_sales", || Ok(it.journal.successes()?.len()))
+        },
+    )
+}
+
+#[test]
+fn restore() -> Result<()> {
+    cell(
+        "a backup has its exact counts in another adapter, and those of production go on",
+        |it| {
+            start_with_staging(it)?;
+            it.pause_clients()?;
+            let sales = it.journal.successes()?.len();
+            eventually(|| {
+                ensure!(sum(&it.output(SCRAPE)?, "pushed_sales")? == sales);
+                Ok(())
+            })?;
+            it.run(&format!("docker exec {METRICS} ctl state save - > backup"))?;
+            it.resume_clients()?;
+            it.journal.wait_for_work()?;
+
+            it.run("docker exec -i demo-staging-1 /metrics-adapter ctl state restore - < backup")?;
+            check_staging(it, sales)?;
+            check_unharmed(it)
+        },
+    )
+}

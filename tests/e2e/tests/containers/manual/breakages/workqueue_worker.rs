@@ -1,6 +1,6 @@
 //! The README's queue and workers, which run gzip for `submit --wait`. The reference is `zcat` of each result.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::deployment::{Deployment, cell};
 use super::retry::eventually;
@@ -293,6 +293,68 @@ fn new_secret() -> Result<()> {
                 it.run("cp queue/tokens worker/")
             })?;
             it.status(WORKER).clears("trouble")?;
+            check_each_ran_once(it, 1)
+        },
+    )
+}
+
+#[test]
+fn neighbour() -> Result<()> {
+    cell(
+        "two queues publish to one volume at the same time, and each output has its own content",
+        |it| {
+            prepare(it)?;
+            start(it)?;
+            it.run(&format!(
+                "docker compose -p demo-staging up -d
+                 mkdir data/staging; for i in $(seq {BATCH_FILES}); do head -c 300000 /dev/urandom > data/staging/staging-$i; done"
+            ))?;
+            it.status("demo-staging-worker-1 /tools/workqueue-worker")
+                .becomes_ok()?;
+
+            during_batch(it, "texts", || {
+                it.run(
+                    "docker exec demo-staging-app-1 /tools/workqueue-worker submit /data/staging",
+                )
+            })?;
+            eventually(|| check_results(it, "staging"))?;
+            check_each_ran_once(it, 2)
+        },
+    )
+}
+
+#[test]
+fn restore() -> Result<()> {
+    cell(
+        "a backup that is tried beside production finishes its items, and so does production",
+        |it| {
+            let guide = it.reader.read("docs/workqueue-worker/how-to.md")?;
+            let steps = |text: &'static str| {
+                let mut blocks = guide.split("```").filter_map(|it| it.strip_prefix("sh\n"));
+                blocks.find(|block| block.contains(text)).context(text)
+            };
+            prepare(it)?;
+            start(it)?;
+            it.run("docker compose stop worker")?;
+            submit(it, "texts")?;
+            it.reader.wait_for(
+                &format!("{CLIENT} status"),
+                &format!("pack: ... ready={BATCH_FILES} ..."),
+            )?;
+
+            it.run(steps("ctl state save")?)?;
+            it.run(&format!(
+                "{}\n{}\ndocker compose up -d",
+                steps("demo-copy")?,
+                steps("import")?
+            ))?;
+            eventually(|| {
+                it.run("cd data/texts; for file in *; do zcat ../../../demo-copy/data/packed/$file.gz | cmp - $file; done")
+            })?;
+            it.run("test -z \"$(ls data/packed)\"")?;
+
+            start(it)?;
+            check_batch(it, "texts")?;
             check_each_ran_once(it, 1)
         },
     )
