@@ -8,7 +8,7 @@ use reqwest::{Client, RequestBuilder, Response, Url};
 
 use crate::config::{Addressing, Remote, size};
 use crate::memory::{Account, Usage};
-use crate::scrape::Failure;
+use crate::scrape_failure::Failure;
 
 /// The header with the timeout of a scraper.
 pub(crate) const TIMEOUT_HEADER: &str = "x-prometheus-scrape-timeout-seconds";

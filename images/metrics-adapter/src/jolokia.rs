@@ -17,7 +17,8 @@ use tracing::debug;
 use crate::config::Remote;
 use crate::http_source::{BodyCost, HttpSource};
 use crate::memory::{Account, Evicted, Usage};
-use crate::scrape::{Failure, Scraped};
+use crate::scrape::Scraped;
+use crate::scrape_failure::Failure;
 
 #[cfg(test)]
 mod tests;

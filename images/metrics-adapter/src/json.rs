@@ -21,7 +21,8 @@ use tracing::debug;
 use crate::config::JsonConfig;
 use crate::http_source::{BodyCost, HttpSource};
 use crate::memory::{Account, Usage};
-use crate::scrape::{Failure, Scraped};
+use crate::scrape::Scraped;
+use crate::scrape_failure::Failure;
 
 #[cfg(test)]
 mod tests;

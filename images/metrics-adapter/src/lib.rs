@@ -23,6 +23,7 @@ mod memory;
 mod prometheus;
 pub mod pull;
 pub mod scrape;
+pub mod scrape_failure;
 
 mod auth;
 pub mod explain;

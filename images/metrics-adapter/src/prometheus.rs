@@ -14,7 +14,8 @@ use tokio::task::yield_now;
 use crate::config::{PullLimits, PulledConfig, Remote, size};
 use crate::http_source::{HttpSource, successful};
 use crate::memory::{BUDGET, Slot, Turn};
-use crate::scrape::{Failure, Scraped};
+use crate::scrape::Scraped;
+use crate::scrape_failure::Failure;
 
 /// The family that says whether each input's scrape has succeeded.
 pub(crate) const UP: &str = "metrics_adapter_input_up";

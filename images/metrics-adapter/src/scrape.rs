@@ -6,6 +6,7 @@ use exposition::Family;
 use jmx_rules::RuleCounters;
 
 use crate::memory::{Evicted, Slot};
+use crate::scrape_failure::Failure;
 
 /// Result of a scrape.
 #[derive(Debug, Default)]
@@ -18,30 +19,8 @@ pub struct Scraped {
     pub page: Option<Arc<Slot>>,
 }
 
-/// Why a scrape failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Failure(pub String);
-
-impl From<http_client::Error> for Failure {
-    fn from(error: http_client::Error) -> Self {
-        Self(error.to_string())
-    }
-}
-
 impl From<Evicted> for Failure {
     fn from(error: Evicted) -> Self {
         Self(error.to_string())
     }
-}
-
-/// Runs a slow part of a scrape on a blocking thread. A panic fails the scrape.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Failure> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| {
-        Failure(format!(
-            "the scrape stopped because of an internal error: {error}"
-        ))
-    })
 }

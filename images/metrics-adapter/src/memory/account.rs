@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::thread::InputThread;
 use super::{BUDGET, Evicted, Slot};
-use crate::scrape::{Failure, blocking};
+use crate::scrape_failure::{Failure, blocking};
 
 /// The budget is checked each time an input has grown by this much.
 const STEP_BYTES: usize = 64 << 10;

@@ -9,7 +9,7 @@ use std::sync::mpsc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::scrape::Failure;
+use crate::scrape_failure::Failure;
 
 type Job = Box<dyn FnOnce() + Send>;
 

@@ -12,7 +12,7 @@ use tracing::warn;
 
 use super::{Deadlines, InputContext, Pulled};
 use crate::config::{PullLimits, PulledConfig};
-use crate::scrape::Failure;
+use crate::scrape_failure::Failure;
 
 #[derive(Debug)]
 pub(crate) struct Sidecars {

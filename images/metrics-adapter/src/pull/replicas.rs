@@ -10,7 +10,7 @@ use resolver::Name;
 
 use super::{Deadlines, Pulled};
 use crate::config::{Addressing, PulledConfig};
-use crate::scrape::Failure;
+use crate::scrape_failure::Failure;
 
 /// Maximum number of replicas per input.
 pub(crate) const REPLICAS_MAX: usize = 256;

@@ -10,7 +10,7 @@ use exposition::source::REPLICA;
 use exposition::{Family, Kind};
 
 use crate::memory::{Evicted, Slot};
-use crate::scrape::Failure;
+use crate::scrape_failure::Failure;
 
 /// The metrics of one input for one request. They may be stale, or empty after an error.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub struct Snapshot {
     pub input: String,
     /// Whether the label `replica` tells this result from others of its input.
     pub is_replica: bool,
-    /// Metrics that were read. Empty before [`Snapshot::borrow_families`].
+    /// Metrics that were read. Empty before `borrow_families`.
     pub families: Arc<Vec<Family>>,
     /// The result, which can be evicted until the response is written. A page has its labels already.
     pub slot: Option<Arc<Slot>>,

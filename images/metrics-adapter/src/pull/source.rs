@@ -14,7 +14,8 @@ use crate::jolokia::Jolokia;
 use crate::json::Json;
 use crate::memory::Account;
 use crate::prometheus::Prometheus;
-use crate::scrape::{Failure, Scraped};
+use crate::scrape::Scraped;
+use crate::scrape_failure::Failure;
 
 /// Time limit for the calls of a JMX scrape. It is never reached: a call ends with its result or with its connection.
 const NO_TIME_LIMIT: Duration = Duration::from_hours(24 * 365);
