@@ -51,7 +51,7 @@ pub(crate) fn import(path: &Path, args: &Args) -> Result<ExitCode> {
     );
     let items = export::import(&mut store, &mut open(path)?, &name, Lineage::Copy)?;
     print::result(format!("items={items}"))?;
-    print::note(&format!(
+    print::note(format!(
         "with a `blobs` setting, this queue reads the original's blobs, but does not remove them; {ADOPTION_ADVICE}"
     ));
     Ok(ExitCode::SUCCESS)

@@ -191,7 +191,11 @@ fn a_default_request_is_omitted_only_if_it_exceeds_the_limit() {
     ];
     for chart in charts() {
         for (resources, requests) in &cases {
-            let values = json!({"sidecars": {"log-sidecar": {"resources": resources}}});
+            let values = json!({"sidecars": {"log-sidecar": {
+                "logDir": "/logs",
+                "config": {"logs": [{"stream": "app", "path": "/logs/*.log"}], "store": {"url": "s3://logs"}},
+                "resources": resources,
+            }}});
             let objects = render(&chart, "one", &values.to_string());
             let sidecar = container(pod(&objects, "Deployment"), "log-sidecar");
             assert_eq!(&sidecar["resources"]["requests"], requests, "{resources}");

@@ -119,7 +119,11 @@ fn a_process_that_cannot_use_the_owner_is_not_ready() {
 
     for (prefix, flag, remedy) in [
         ("address", ["--advertise-url", &nowhere], "--advertise-url"),
-        ("tokens", ["--token-file", &tokens], "its own --redis-prefix"),
+        (
+            "tokens",
+            ["--token-file", &tokens],
+            "its own --redis-prefix",
+        ),
     ] {
         let store = ["--store", &url, "--redis-prefix", prefix];
         let _owner = add_process(&mut served, "serve", "owner", &[&store[..], &flag].concat());
