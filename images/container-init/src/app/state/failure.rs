@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 
 const FILE_NAME: &str = "container-init.save-failed";
 const UNFINISHED: &str = "the save did not finish; changes since the previous save are lost";
-pub(super) const NO_CLEAN_EXIT: &str =
-    "the program crashed or was killed, so the saved state lacks its last changes";
+pub(super) const NO_CLEAN_EXIT: &str = "the program crashed or was killed, so --save-after-exit was skipped, and the \
+                                        saved state lacks the last changes";
 pub(super) const NO_SECOND_SAVE: &str = "changes made during shutdown are lost, because no time was left for a \
                                          second save; set a longer --grace";
 pub(super) const NOT_SAVED_AFTER_EXIT: &str =
