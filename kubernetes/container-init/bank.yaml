@@ -60,7 +60,8 @@ spec:
             periodSeconds: 2
           livenessProbe:
             httpGet: {path: /livez, port: init-probe}
-            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
           resources:
             requests: {cpu: 100m, memory: 128Mi}
             limits: {memory: 256Mi}

@@ -69,7 +69,8 @@ spec:
             periodSeconds: 2
           livenessProbe:
             httpGet: {path: /livez, port: init-probe}
-            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
           resources:
             requests: {cpu: 50m, memory: 32Mi}
             limits: {memory: 96Mi}

@@ -63,7 +63,8 @@ spec:
             httpGet: {path: /readyz, port: logs-probe}
           livenessProbe:
             httpGet: {path: /livez, port: logs-probe}
-            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
           # With much less CPU, a full node delays the reading of files until rotation removes them.
           resources:
             requests: {cpu: 100m, memory: 64Mi}

@@ -42,6 +42,8 @@ spec:
           livenessProbe:
             tcpSocket: {port: s3}
             initialDelaySeconds: 30
+            timeoutSeconds: 10
+            failureThreshold: 6
           resources:
             requests: {cpu: 100m, memory: 256Mi}
             limits: {memory: 1Gi}

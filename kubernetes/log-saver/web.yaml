@@ -34,6 +34,8 @@ spec:
             httpGet: {path: /, port: http}
           livenessProbe:
             httpGet: {path: /, port: http}
+            timeoutSeconds: 10
+            failureThreshold: 6
           resources:
             requests: {cpu: 100m, memory: 32Mi}
             limits: {memory: 64Mi}

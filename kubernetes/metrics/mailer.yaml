@@ -38,6 +38,8 @@ spec:
             httpGet: {path: /healthz, port: http}
           livenessProbe:
             httpGet: {path: /healthz, port: http}
+            timeoutSeconds: 10
+            failureThreshold: 6
           resources:
             requests: {cpu: 50m, memory: 32Mi}
             limits: {memory: 96Mi}

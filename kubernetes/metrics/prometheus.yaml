@@ -43,6 +43,8 @@ spec:
             httpGet: {path: /-/ready, port: http}
           livenessProbe:
             httpGet: {path: /-/healthy, port: http}
+            timeoutSeconds: 10
+            failureThreshold: 6
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}

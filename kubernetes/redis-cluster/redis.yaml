@@ -38,7 +38,8 @@ spec:
             timeoutSeconds: 5
           livenessProbe:
             exec: {command: ["sh", "/etc/redis-cluster/cli.sh", "ping"]}
-            timeoutSeconds: 5
+            timeoutSeconds: 10
+            failureThreshold: 6
           resources:
             requests: {cpu: 50m, memory: 32Mi}
             limits: {memory: 128Mi}

@@ -36,7 +36,8 @@ spec:
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /health, port: http}
-            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
@@ -93,7 +94,8 @@ spec:
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /health, port: http}
-            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
@@ -149,7 +151,8 @@ spec:
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /health, port: http}
-            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false

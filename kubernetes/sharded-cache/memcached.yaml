@@ -32,6 +32,8 @@ spec:
             tcpSocket: {port: memcached}
           livenessProbe:
             tcpSocket: {port: memcached}
+            timeoutSeconds: 10
+            failureThreshold: 6
           resources:
             requests: {cpu: 50m, memory: 32Mi}
             limits: {memory: 64Mi}

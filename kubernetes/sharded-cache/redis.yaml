@@ -42,6 +42,8 @@ spec:
             tcpSocket: {port: redis}
           livenessProbe:
             tcpSocket: {port: redis}
+            timeoutSeconds: 10
+            failureThreshold: 6
           resources:
             requests: {cpu: 50m, memory: 32Mi}
             limits: {memory: 64Mi}

@@ -52,7 +52,8 @@ spec:
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: queue-probe}
-            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
@@ -72,7 +73,8 @@ spec:
             periodSeconds: 5
           livenessProbe:
             exec: {command: [/tools/workqueue-worker, healthcheck, live]}
-            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false

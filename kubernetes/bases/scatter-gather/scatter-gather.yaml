@@ -32,7 +32,8 @@ spec:
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: gather-probe}
-            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false

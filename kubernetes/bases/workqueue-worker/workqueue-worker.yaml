@@ -35,7 +35,8 @@ spec:
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: queue-probe}
-            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false

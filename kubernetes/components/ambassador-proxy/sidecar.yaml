@@ -28,6 +28,8 @@ spec:
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: proxy-probe}
+            timeoutSeconds: 10
+            failureThreshold: 6
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
             requests: {cpu: 50m, memory: 32Mi}

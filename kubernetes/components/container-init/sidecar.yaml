@@ -30,6 +30,8 @@ spec:
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: init-probe}
+            timeoutSeconds: 10
+            failureThreshold: 6
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
             requests: {cpu: 10m, memory: 16Mi}

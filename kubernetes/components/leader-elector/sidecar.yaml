@@ -35,6 +35,8 @@ spec:
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: elector-probe}
+            timeoutSeconds: 10
+            failureThreshold: 6
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
             requests: {cpu: 20m, memory: 16Mi}

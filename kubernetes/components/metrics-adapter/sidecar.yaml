@@ -34,6 +34,8 @@ spec:
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: adapter-probe}
+            timeoutSeconds: 10
+            failureThreshold: 6
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
             requests: {cpu: 20m, memory: 32Mi}

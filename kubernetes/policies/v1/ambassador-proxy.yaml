@@ -38,7 +38,11 @@ spec:
               dyn({"name": "AMBASSADOR_PROXY_PRE_DRAIN", "value": "0s"})
             ]),
             "image": dyn("ambassador-proxy:0.1.0"),
-            "livenessProbe": dyn({"httpGet": {"path": "/livez", "port": "proxy-probe"}}),
+            "livenessProbe": dyn({
+              "failureThreshold": dyn(6),
+              "httpGet": dyn({"path": "/livez", "port": "proxy-probe"}),
+              "timeoutSeconds": dyn(10)
+            }),
             "ports": dyn([
               dyn({"name": dyn("proxy-probe"), "containerPort": dyn(9621)}),
               dyn({"name": dyn("proxy-stats"), "containerPort": dyn(22222)})

@@ -39,7 +39,11 @@ spec:
               dyn({"name": "CONTAINER_INIT_PRE_DRAIN", "value": "0s"})
             ]),
             "image": dyn("container-init:0.1.0"),
-            "livenessProbe": dyn({"httpGet": {"path": "/livez", "port": "init-probe"}}),
+            "livenessProbe": dyn({
+              "failureThreshold": dyn(6),
+              "httpGet": dyn({"path": "/livez", "port": "init-probe"}),
+              "timeoutSeconds": dyn(10)
+            }),
             "ports": dyn([{"name": dyn("init-probe"), "containerPort": dyn(9671)}]),
             "readinessProbe": dyn({
               "httpGet": dyn({"path": "/pod-readyz", "port": "init-probe"}),

@@ -60,7 +60,11 @@ spec:
               dyn({"name": "LEADER_ELECTOR_PRE_DRAIN", "value": "0s"})
             ]),
             "image": dyn("leader-elector:0.1.0"),
-            "livenessProbe": dyn({"httpGet": {"path": "/livez", "port": "elector-probe"}}),
+            "livenessProbe": dyn({
+              "failureThreshold": dyn(6),
+              "httpGet": dyn({"path": "/livez", "port": "elector-probe"}),
+              "timeoutSeconds": dyn(10)
+            }),
             "ports": dyn([{"name": dyn("elector-probe"), "containerPort": dyn(9611)}]),
             "readinessProbe": dyn({
               "httpGet": dyn({"path": "/pod-readyz", "port": "elector-probe"}),

@@ -49,7 +49,11 @@ spec:
             ]),
             "envFrom": dyn([{"secretRef": {"name": dyn(variables.config), "optional": dyn(true)}}]),
             "image": dyn("log-sidecar:0.1.0"),
-            "livenessProbe": dyn({"httpGet": {"path": "/livez", "port": "logs-probe"}}),
+            "livenessProbe": dyn({
+              "failureThreshold": dyn(6),
+              "httpGet": dyn({"path": "/livez", "port": "logs-probe"}),
+              "timeoutSeconds": dyn(10)
+            }),
             "ports": dyn([{"name": dyn("logs-probe"), "containerPort": dyn(9641)}]),
             "readinessProbe": dyn({
               "httpGet": dyn({"path": "/livez", "port": "logs-probe"}),

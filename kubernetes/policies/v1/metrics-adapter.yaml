@@ -41,7 +41,11 @@ spec:
               dyn({"name": "METRICS_ADAPTER_PRE_DRAIN", "value": "0s"})
             ]),
             "image": dyn("metrics-adapter:0.1.0"),
-            "livenessProbe": dyn({"httpGet": {"path": "/livez", "port": "adapter-probe"}}),
+            "livenessProbe": dyn({
+              "failureThreshold": dyn(6),
+              "httpGet": dyn({"path": "/livez", "port": "adapter-probe"}),
+              "timeoutSeconds": dyn(10)
+            }),
             "ports": dyn([
               dyn({"name": dyn("adapter-probe"), "containerPort": dyn(9631)}),
               dyn({"name": dyn("adapter-metrics"), "containerPort": dyn(9102)})

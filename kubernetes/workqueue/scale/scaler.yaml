@@ -34,6 +34,8 @@ spec:
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: queue-probe}
+            timeoutSeconds: 10
+            failureThreshold: 6
           resources:
             requests: {cpu: 10m, memory: 16Mi}
             limits: {memory: 64Mi}

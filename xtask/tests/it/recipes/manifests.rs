@@ -297,3 +297,39 @@ fn the_members_of_a_raft_group_are_spread_and_share_one_disruption_budget() {
         assert_eq!(members, 3, "{dir}");
     }
 }
+
+/// With the default timeout of one second, the kubelet kills healthy containers when their node is short of CPU.
+/// The chart and the policies are generated from the components, so they follow the same rule.
+#[test]
+fn liveness_probes_tolerate_a_busy_node() {
+    let is_manifest = |path: &&String| {
+        let is_shipped = path.starts_with("kubernetes/") || path.starts_with("xtask/src/");
+        is_shipped && path.contains(".yaml")
+    };
+    let indent = |line: &str| line.len() - line.trim_start().len();
+
+    let mut probes = 0;
+    for path in files().iter().filter(is_manifest) {
+        let text = read(path);
+        let lines: Vec<&str> = text.lines().collect();
+        for (index, key) in lines.iter().enumerate() {
+            if !key.trim_start().starts_with("livenessProbe:") {
+                continue;
+            }
+            let settings: Vec<&str> = lines[index + 1..]
+                .iter()
+                .take_while(|line| indent(line) > indent(key))
+                .map(|line| line.trim_start())
+                .collect();
+
+            let place = format!("{path}:{}", index + 1);
+            for setting in ["timeoutSeconds: 10", "failureThreshold: 6"] {
+                assert!(settings.contains(&setting), "{place} lacks {setting}");
+            }
+            let has_period = settings.iter().any(|it| it.starts_with("periodSeconds"));
+            assert!(!has_period, "{place} changes the default period");
+            probes += 1;
+        }
+    }
+    assert!(probes > 0);
+}
