@@ -84,7 +84,13 @@ pub(crate) struct Args {
     pub stats_addr: IpAddr,
 
     /// Ignored; accepted for nutcracker compatibility
-    #[arg(short = 'i', long, value_name = "MS", default_value = "30000")]
+    #[arg(
+        short = 'i',
+        long,
+        value_name = "MS",
+        default_value = "30000",
+        hide_short_help = true
+    )]
     pub stats_interval: u64,
 
     /// Write the PID to this file, and delete it on exit
@@ -92,7 +98,7 @@ pub(crate) struct Args {
     pub pid_file: Option<PathBuf>,
 
     /// Ignored; accepted for nutcracker compatibility
-    #[arg(short = 'm', long, value_name = "BYTES", default_value = "16384",
+    #[arg(short = 'm', long, value_name = "BYTES", default_value = "16384", hide_short_help = true,
           value_parser = clap::value_parser!(u32).range(512..=16_777_216))]
     pub mbuf_size: u32,
 
@@ -110,6 +116,10 @@ pub(crate) fn command() -> Command {
             arg.short('c')
                 .visible_alias("conf-file")
                 .default_value(CONFIG_FILE)
+                .hide_default_value(true)
+                .help(format!(
+                    "YAML configuration file. Defaults to {CONFIG_FILE_OF_IMAGE} if that exists, and otherwise to {CONFIG_FILE}"
+                ))
         })
         .mut_arg("watch-interval", |arg| arg.default_value("1s"))
         .after_help(format!(

@@ -199,7 +199,7 @@ fn informational_flags_print_what_nutcracker_prints() {
             verdict(&String::from_utf8_lossy(&theirs.stderr))
         );
     }
-    let help = run("-h", dir.path());
+    let help = run("--help", dir.path());
     assert_eq!(help.code, Some(0));
     for flag in "hVtdDvocsaipm".chars() {
         assert!(
@@ -219,6 +219,28 @@ fn informational_flags_print_what_nutcracker_prints() {
             described.contains(&format!("  {name} ")),
             "no {name} in\n{described}"
         );
+    }
+}
+
+#[test]
+fn short_help_leaves_out_ignored_flags() {
+    let short = run("-h", Path::new("/")).stdout;
+    let long = run("--help", Path::new("/")).stdout;
+
+    assert!(short.contains("--stats-port"), "{short}");
+    for text in ["--stats-interval", "--mbuf-size", "Ignored"] {
+        assert!(!short.contains(text), "{text} in\n{short}");
+        assert!(long.contains(text), "no {text} in\n{long}");
+    }
+}
+
+#[test]
+fn help_names_both_default_files() {
+    let help = run("-h", Path::new("/")).stdout;
+
+    for directory in ["/etc/ambassador-proxy", "/etc/nutcracker"] {
+        let file = format!("{directory}/nutcracker.yml");
+        assert!(help.contains(&file), "no {file} in\n{help}");
     }
 }
 

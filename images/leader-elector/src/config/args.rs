@@ -24,12 +24,22 @@ pub struct Args {
     pub id: Option<String>,
 
     /// Where leases are stored: raft, etcd, kubernetes or single (in-process, for development)
-    #[arg(long, value_name = "BACKEND", default_value = "raft")]
+    #[arg(
+        long,
+        value_name = "BACKEND",
+        default_value = "raft",
+        hide_possible_values = true
+    )]
     pub backend: BackendKind,
 
     /// Who acquires and renews leases: managed (the application) or auto (the sidecar, while the
     /// application is healthy)
-    #[arg(long, value_name = "MODE", default_value = "managed")]
+    #[arg(
+        long,
+        value_name = "MODE",
+        default_value = "managed",
+        hide_possible_values = true
+    )]
     pub mode: Mode,
 
     /// Default time to live of a lease
@@ -190,7 +200,12 @@ pub struct Args {
     pub insecure_peers: bool,
 
     /// Where to keep the Raft state: disk (in --data-dir) or memory (lost on restart)
-    #[arg(long, value_name = "STORAGE", default_value = "disk")]
+    #[arg(
+        long,
+        value_name = "STORAGE",
+        default_value = "disk",
+        hide_possible_values = true
+    )]
     pub storage: Storage,
 
     /// Directory for the Raft state

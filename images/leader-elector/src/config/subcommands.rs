@@ -27,7 +27,7 @@ const IMAGE_FLAGS: [&str; 9] = [
 pub enum OwnCommand {
     /// Run a command only while this instance holds the lease of the sidecar at --http
     #[command(after_help = "Without --election, --id or --ttl, the settings of the sidecar apply.")]
-    #[command(defer(|exec| help::show_only(exec, &IMAGE_FLAGS)))]
+    #[command(defer(describe_image_flags))]
     Exec(ExecArgs),
 
     /// Pass while `exec` waits for the lease, and check its program while it leads
@@ -41,6 +41,14 @@ pub enum OwnCommand {
     /// Write the generated tables of a reference page
     #[command(hide = true)]
     Docs(docs::DocsArgs),
+}
+
+/// Selects the image's flags for the help of `exec`, which connects to `--http` instead of listening on it.
+fn describe_image_flags(exec: clap::Command) -> clap::Command {
+    help::show_only(exec, &IMAGE_FLAGS).mut_args(|arg| match arg.get_long() {
+        Some("http") => arg.help("Address of the sidecar's HTTP API"),
+        _ => arg,
+    })
 }
 
 /// The arguments of `exec`.

@@ -20,6 +20,28 @@ fn refusal(flags: &str) -> String {
     stderr
 }
 
+fn help(words: &[&str]) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_leader-elector"));
+    String::from_utf8(command.args(words).output().unwrap().stdout).unwrap()
+}
+
+#[test]
+fn help_of_exec_describes_http_as_the_sidecars_address() {
+    let exec = help(&["exec", "-h"]);
+
+    assert!(exec.contains("Address of the sidecar's HTTP API"), "{exec}");
+    assert!(help(&["-h"]).contains("Listen address of the HTTP API"));
+}
+
+#[test]
+fn help_lists_the_backends_once() {
+    let long = help(&["--help"]);
+    let (_, rest) = long.split_once("--backend <BACKEND>").unwrap();
+    let (entry, _) = rest.split_once("--mode <MODE>").unwrap();
+
+    assert_eq!(entry.matches("kubernetes").count(), 1, "{entry}");
+}
+
 #[test]
 fn check_summarizes_a_valid_configuration() {
     let output = check("--id a --peers a=localhost:4041 --election one,two", &[]);

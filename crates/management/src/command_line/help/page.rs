@@ -80,7 +80,8 @@ impl Page<'_> {
         let visible = self
             .command
             .get_arguments()
-            .filter(|arg| !arg.is_hide_set());
+            .filter(|arg| !arg.is_hide_set())
+            .filter(|arg| !(self.is_short() && arg.is_hide_short_help_set()));
         let (positionals, mut flags): (Vec<_>, Vec<_>) =
             visible.partition(|arg| arg.is_positional());
         self.add_arguments(&mut text, "Arguments", &positionals);
