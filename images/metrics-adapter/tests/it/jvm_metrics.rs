@@ -65,7 +65,7 @@ fn documented_rows() -> BTreeSet<String> {
         .unwrap()
         .lines()
         .filter_map(|line| line.strip_prefix("| ").filter(|row| row.starts_with('`')))
-        .map(|row| row.split(" | ").take(3).collect::<Vec<_>>().join(" | "))
+        .map(|row| row.strip_suffix(" |").unwrap().to_owned())
         .collect()
 }
 
