@@ -1,5 +1,5 @@
 # Copies leader-elector into a volume and exits, so that any image can run a command with `leader-elector exec`.
-# See docs/leader-elector/exec.md for an example, and docs/fragments.md for details.
+# See docs/leader-elector/exec.md and docs/fragments.md for details.
 services:
   leader-elector-install:
     image: ${LEADER_ELECTOR_IMAGE:-leader-elector:0.1.0}
