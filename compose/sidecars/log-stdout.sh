@@ -1,15 +1,35 @@
 #!/bin/sh
 # Runs a command, and copies its standard output and error to a log file that log-sidecar can save.
-# docs/log-sidecar/stdout.md has a complete Compose file.
+# docs/compose.md has a complete Compose file, and docs/log-sidecar/stdout.md the limits.
 #
 #   container-init -- sh log-stdout.sh FILE COMMAND [ARGUMENT...]
 #
 # FILE is renamed to FILE.1 when it has LOG_STDOUT_MAX_BYTES bytes, which replaces the previous FILE.1.
+# {address} in FILE stands for the container's IP address, so that each replica has its own file. Unlike host names,
+# addresses are reused, so deployments do not add files forever.
 set -eu
 
 log=$1
 shift
 max_bytes=${LOG_STDOUT_MAX_BYTES:-50000000}
+
+own_address() {
+    host=$(uname -n)
+    while read -r address names; do
+        case " $names " in
+        *" $host "*)
+            echo "$address"
+            return
+            ;;
+        esac
+    done </etc/hosts
+    echo "log-stdout.sh: /etc/hosts has no address for $host; remove {address} from $log" >&2
+    return 1
+}
+
+case $log in
+*'{address}'*) log=${log%%'{address}'*}$(own_address)${log#*'{address}'} ;;
+esac
 
 copy_and_rotate() {
     # Keep forwarding the container's output if the volume is full.
