@@ -240,7 +240,7 @@ fn test_manual(steps: &mut Steps) {
     let arguments = [
         "--ignore-default-filter",
         // The tests of routine operations belong to `gate`, and rely on Docker's names of containers.
-        "--filterset=test(/^manual::/) - test(/^manual::(breakages::.*|compose_guide)::/)",
+        "--filterset=test(/^manual::/) - test(/^manual::(breakages::.*|compose_guide|pods)::/)",
     ];
     let mut nextest = end_to_end::nextest(arguments.map(String::from).into());
     nextest.run(steps);

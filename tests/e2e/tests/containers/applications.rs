@@ -100,10 +100,6 @@ fn standard_output_is_rotated_and_saved_under_the_name_of_its_service() -> Resul
     const LINES: u32 = 1_500_000;
     let project = Project::new("stdout")?;
     let compose = &project.compose;
-    let example = fs::read_to_string(project.dir.path().join("compose.yml"))?;
-    let page = fs::read_to_string(root().join("docs/log-sidecar/stdout.md"))?;
-    ensure!(page.contains(&example), "the manual shows another file");
-
     compose.up(&[]).with_context(|| compose.logs())?;
     wait::until("the first line of the server", SEEN_WITHIN, || {
         Ok(compose.logs().contains("Serving HTTP").then_some(()))

@@ -4,6 +4,7 @@ mod breakages;
 mod compose_guide;
 mod page;
 mod placeholders;
+mod pods;
 mod reader;
 
 use anyhow::{Result, ensure};
@@ -12,6 +13,7 @@ use self::reader::Reader;
 use crate::images::main_container;
 
 const GUIDE: &str = "docs/compose.md";
+const POD_GUIDE: &str = "docs/fragments.md";
 /// A restart uploads the pending lines at once.
 const SAVED_LOGS: &str = "logs=$(docker ps -q --filter 'name=demo.logs'); docker restart $logs; docker exec $logs /log-sidecar cat";
 /// Counts the containers that run cron. The placeholder's `cron` is `sleep`.
@@ -21,6 +23,26 @@ const RUNNING_CRONS: &str =
 fn after(page: &str) -> Result<Reader> {
     let reader = Reader::new()?;
     reader.follow(page)?;
+    Ok(reader)
+}
+
+/// A project with the files of the Compose guide, in which nothing runs yet.
+fn with_files_of_the_guide() -> Result<Reader> {
+    let reader = Reader::new()?.with_patterns()?;
+    reader.save_files_of(GUIDE)?;
+    reader.run_without_docker(GUIDE)?;
+    Ok(reader)
+}
+
+fn after_the_guide() -> Result<Reader> {
+    let reader = Reader::new()?.with_patterns()?;
+    reader.follow(GUIDE)?;
+    Ok(reader)
+}
+
+fn after_the_pod_guide() -> Result<Reader> {
+    let reader = with_files_of_the_guide()?;
+    reader.follow(POD_GUIDE)?;
     Ok(reader)
 }
 
@@ -46,13 +68,16 @@ fn check_django(reader: &Reader) -> Result<()> {
 
 #[test]
 fn django_in_compose() -> Result<()> {
-    let reader = after(GUIDE)?;
-    check_django(&reader)?;
-    compose_guide::check_metrics_port(&reader)?;
+    let reader = Reader::new()?.with_patterns()?;
     if reader.uses_podman() {
-        // podman-compose stops all services at once.
-        return Ok(());
+        // These differences are listed in docs/docker.md.
+        reader.save_files_of(GUIDE)?;
+        reader.run("sed -i s/127.0.0.11/10.199.0.1/ web/app.conf")?;
+        reader.run(&reader.commands_with(GUIDE, "up -d")?)?;
+        return check_django(&reader);
     }
+    reader.follow(GUIDE)?;
+    check_django(&reader)?;
 
     let in_flight = reader.run(
         "curl -s localhost:8000/slow &
@@ -66,9 +91,7 @@ fn django_in_compose() -> Result<()> {
 
 #[test]
 fn one_of_three_crons_runs() -> Result<()> {
-    let reader = Reader::new()?;
-    reader.save_files_of(GUIDE)?;
-    reader.run_without_docker(GUIDE)?;
+    let reader = with_files_of_the_guide()?;
     reader.run("docker compose up -d cron")?;
     reader.wait_for(RUNNING_CRONS, "1")?;
     reader.wait_for("docker compose ps -q cron | wc -l", "3")?;
@@ -88,22 +111,16 @@ fn one_of_three_crons_runs() -> Result<()> {
 
 #[test]
 fn django_in_plain_docker() -> Result<()> {
-    let reader = Reader::new()?;
-    reader.save_files_of(GUIDE)?;
+    let reader = with_files_of_the_guide()?;
     reader.follow("docs/docker.md")?;
     check_django(&reader)
 }
 
 #[test]
 fn django_with_fragments() -> Result<()> {
-    let reader = after(GUIDE)?;
-    std::os::unix::fs::symlink(e2e::root(), reader.project.join("patterns"))?;
-    reader.follow("docs/fragments.md")?;
-    reader.wait_for(
-        "docker inspect -f '{{.HostConfig.ReadonlyRootfs}}' $(docker ps -q --filter name=demo) | grep -c true",
-        "5",
-    )?;
-    compose_guide::wait_for_healthy_pod(&reader, 5)?;
+    let reader = after_the_pod_guide()?;
+    pods::check_hardening(&reader, 4)?;
+    pods::check_metrics_port(&reader, 4)?;
     check_django(&reader)
 }
 

@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
-use super::{GUIDE, Reader, after};
+use super::{GUIDE, Reader, after_the_guide, after_the_pod_guide};
 
 const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 const PROXY: &str = "proxy /ambassador-proxy";
@@ -47,12 +47,12 @@ const IN_BOTH_PROJECTS: [Breakage; 8] = [
         "did you mean timeout?",
     ),
     (
-        "docker compose exec -T app bash -c 'printf %05000d 0 > /dev/tcp/127.1/8125'",
+        "docker compose exec -T app bash -c 'printf %05000d 0 > /dev/tcp/$0/8125' $(grep -oP -- \"--statsd-host \\K\\w+\" compose.yml)",
         METRICS,
         "above 4096 bytes",
     ),
     (
-        "docker compose exec -T app bash -c 'echo a=1 > /dev/udp/127.1/8125'",
+        "docker compose exec -T app bash -c 'echo a=1 > /dev/udp/$0/8125' $(grep -oP -- \"--statsd-host \\K\\w+\" compose.yml)",
         METRICS,
         "a=1",
     ),
@@ -96,7 +96,7 @@ fn check(reader: &Reader, own: &[Breakage]) -> Result<()> {
 
 #[test]
 fn of_the_guide() -> Result<()> {
-    let reader = after(GUIDE)?;
+    let reader = after_the_guide()?;
     check(
         &reader,
         &[(
@@ -110,11 +110,7 @@ fn of_the_guide() -> Result<()> {
 #[test]
 fn of_the_fragments() -> Result<()> {
     const POD: &str = "pod /container-init";
-    let reader = Reader::new()?;
-    std::os::unix::fs::symlink(e2e::root(), reader.project.join("patterns"))?;
-    reader.save_files_of(GUIDE)?;
-    reader.run_without_docker(GUIDE)?;
-    reader.follow("docs/fragments.md")?;
+    let reader = after_the_pod_guide()?;
     check(
         &reader,
         &[

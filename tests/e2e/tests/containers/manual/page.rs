@@ -1,8 +1,10 @@
 //! Reads the steps that a page of the manual tells its reader to take.
 
+const FILE_ENDINGS: [&str; 3] = [".yml", ".yaml", ".conf"];
+
 #[derive(Debug)]
 pub(super) enum Step {
-    /// A `yaml` block after a line that names its file.
+    /// A `yaml` or `nginx` block after a line that names its file.
     Save { path: String, content: String },
     /// An `sh` block with the lines of the output block after it, or the command after "Clean up with".
     Run {
@@ -36,13 +38,13 @@ pub(super) fn steps(page: &str) -> Vec<Step> {
                 let lines = block.into_iter().filter(|line| *line != "...");
                 output.extend(lines.map(str::to_owned));
             }
-            ("yaml", _) => {
+            ("yaml" | "nginx", _) => {
                 let path = introduction
                     .rsplit('`')
-                    .find(|span| span.ends_with(".yml") || span.ends_with(".yaml"));
+                    .find(|span| FILE_ENDINGS.iter().any(|ending| span.ends_with(ending)));
                 steps.push(Step::Save {
                     path: path
-                        .expect("the line before a YAML block names its file")
+                        .expect("the line before a block names its file")
                         .to_owned(),
                     content: block.join("\n") + "\n",
                 });

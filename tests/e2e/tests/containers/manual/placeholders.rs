@@ -38,6 +38,7 @@ pub(super) fn images() -> Result<Vec<(&'static str, String)>> {
     Ok(vec![
         ("my-app", build(&python, DJANGO)?),
         ("my-search-server", build(&python, SEARCH_SERVER)?),
+        ("nginx:1.27", main_container("NGINX_IMAGE", "nginx:1.27")),
         ("redis:7.2", redis.clone()),
         ("debian:12-slim", redis.clone()),
         ("alpine:3.20", redis),

@@ -1,7 +1,7 @@
 //! Pastes the blocks of a page into a shell in an empty directory.
 //!
-//! Only three things differ from the page: names that begin with `demo` become unique, published ports become free
-//! ones, and other projects' images become [`placeholders`].
+//! Only three things differ from the page: the subnet and names that begin with `demo` become unique, published ports
+//! become free ones, and other projects' images become [`placeholders`].
 //!
 //! To test another version, set `TEST_MANUAL` to its source directory and `TEST_IMAGE_TAG` to the tag of its images.
 
@@ -25,6 +25,8 @@ use super::placeholders;
 const PORTS: [u16; 11] = [
     4040, 4050, 4051, 4052, 8000, 8080, 8125, 8650, 9102, 9125, 9671,
 ];
+/// The first three numbers of the subnet that the pages give to a project.
+const SUBNET: &str = "10.199.0";
 const OUTPUT_WITHIN: Duration = Duration::from_secs(90);
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
 const PODMAN_COMPOSE: &str = "podman-compose==1.6.0";
@@ -49,12 +51,18 @@ impl Reader {
     /// With the variable `TEST_PODMAN`, the commands use Podman.
     pub(super) fn new() -> Result<Self> {
         let home = tempfile::tempdir()?;
-        let name = format!("demo{}x", free_port());
+        // No other test gets this port, so it also makes the name and the subnet unique.
+        let number = free_port();
+        let name = format!("demo{number}x");
+        let [high, low] = number.to_be_bytes();
         // Compose names a project after its directory.
         let project = home.path().join(&name);
         fs::create_dir(&project)?;
 
-        let mut replacements = vec![("demo".to_owned(), name)];
+        let mut replacements = vec![
+            ("demo".to_owned(), name),
+            (SUBNET.to_owned(), format!("10.{high}.{low}")),
+        ];
         for port in PORTS {
             let free = free_port();
             for form in ["127.0.0.1:PORT:", "localhost:PORT/", "127.0.0.1/PORT"] {
@@ -111,6 +119,16 @@ impl Reader {
             docker,
             fs::Permissions::from_mode(0o755),
         )?)
+    }
+
+    /// Copies `compose/sidecars` into the project, as the guides ask before their first block.
+    pub(super) fn with_patterns(self) -> Result<Self> {
+        let target = self.project.join("patterns/compose");
+        fs::create_dir_all(&target)?;
+        let mut copy = Command::new("cp");
+        copy.arg("-r").arg(self.source.join("compose/sidecars"));
+        python::checked(copy.arg(target)).map_err(Error::msg)?;
+        Ok(self)
     }
 
     pub(super) fn uses_podman(&self) -> bool {
