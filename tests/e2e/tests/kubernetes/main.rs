@@ -5,6 +5,7 @@
 #![cfg(test)]
 
 mod components;
+mod cron_job;
 mod helm;
 mod leader_exec;
 mod leader_service;
@@ -20,6 +21,7 @@ mod shop;
 mod short;
 mod sidecars;
 mod singleton;
+mod typos;
 
 /// The directory with the manifests of these tests, from the root of the workspace.
 const WORKLOADS: &str = "tests/e2e/tests/kubernetes/workloads";

@@ -94,23 +94,25 @@ fn a_typo_in_the_configuration_stops_the_rollout_and_old_pods_still_start() -> R
     })
 }
 
+/// The first block of docs/kubernetes.md in this language that contains this text.
+pub(crate) fn block(language: &str, text: &str) -> Result<String> {
+    testing::readme::read("docs/kubernetes.md")
+        .split("```")
+        .filter_map(|it| it.strip_prefix(language)?.strip_prefix('\n'))
+        .find(|it| it.contains(text))
+        .map(str::to_owned)
+        .with_context(|| format!("docs/kubernetes.md has no block with {text}"))
+}
+
 /// Applies the manual's blocks to [`SHOP`], after replacing texts in all of them.
 fn apply_manual(namespace: &Namespace, edits: &[(&str, &str)]) -> Result<()> {
-    let manual = std::fs::read_to_string(e2e::root().join("docs/kubernetes.md"))?;
-    let block = |text: &str| {
-        manual
-            .split("```")
-            .filter_map(|it| it.strip_prefix("yaml\n"))
-            .find(|it| it.contains(text))
-            .context("a block is missing")
-    };
     let mut files = [
         (
             "kustomization.yaml",
-            block("rbac.yaml")?.replace("shop.yaml", "base"),
+            block("yaml", "rbac.yaml")?.replace("shop.yaml", "base"),
         ),
-        ("rbac.yaml", block("RoleBinding")?.to_owned()),
-        ("leader-elector.yml", block("mode: auto")?.to_owned()),
+        ("rbac.yaml", block("yaml", "RoleBinding")?),
+        ("leader-elector.yml", block("yaml", "mode: auto")?),
         (
             "base/kustomization.yaml",
             "resources: [app.yaml]\npatches: [path: edit.yaml]".to_owned(),
@@ -118,7 +120,10 @@ fn apply_manual(namespace: &Namespace, edits: &[(&str, &str)]) -> Result<()> {
         ("base/app.yaml", SHOP.to_owned()),
         (
             "base/edit.yaml",
-            format!("apiVersion: apps/v1\n{}", block("serviceAccountName")?),
+            format!(
+                "apiVersion: apps/v1\n{}",
+                block("yaml", "serviceAccountName")?
+            ),
         ),
     ];
     for (_, text) in &mut files {

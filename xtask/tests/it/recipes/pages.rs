@@ -48,6 +48,9 @@ fn the_page_on_kubernetes_adds_two_sidecars_to_its_deployment() {
     let pod = &find(&objects, "Deployment", "shop")["spec"]["template"]["spec"];
     let mut names = BTreeSet::new();
     for container in containers(pod) {
+        // The restricted Pod Security Standard asks this of every container, unless the pod sets it.
+        let context = &container["securityContext"];
+        assert_eq!(context["runAsNonRoot"], true, "{}", container["name"]);
         names.insert(container["name"].as_str().expect("a name").to_owned());
     }
     let expected = ["log-sidecar", "metrics-adapter", "shop"].map(String::from);

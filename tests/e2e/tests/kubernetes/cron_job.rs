@@ -1,0 +1,108 @@
+//! Runs the CronJob of docs/kubernetes.md beside a Prometheus with the scrape job of docs/alerts.md.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use e2e::kubernetes::{self, Namespace, Node, Pod, TOOLS_IMAGE, until};
+use serde_json::Value;
+use testing::{Child, child, free_address, http};
+
+use crate::manual::block;
+
+const KUSTOMIZATION: &str = "
+resources: [report.yaml]
+components: [patterns/kubernetes/components/metrics-adapter]
+configMapGenerator: [{name: report-metrics, files: [metrics-adapter.yml]}]
+";
+
+/// Takes the place of the manual's image. The program sends one counter, and exits at once.
+const PROGRAM: &str = "command: [bash, -c, 'echo \"failed_rows:7|c\" >/dev/udp/127.0.0.1/8125'], \
+    securityContext: {runAsNonRoot: true, runAsUser: 1000, seccompProfile: {type: RuntimeDefault}, \
+    allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}";
+
+#[test]
+fn the_cron_job_recovers_from_a_typo_and_its_last_counter_reaches_prometheus() -> Result<()> {
+    // The network of the node has no route to the packages.
+    let program = install_prometheus()?;
+
+    kubernetes::test(|namespace| {
+        let dir = tempfile::tempdir()?;
+        std::fs::write(dir.path().join("prometheus.yml"), scrape_config(namespace)?)?;
+        let address = free_address();
+        let mut command = child::command(program, &[format!("--web.listen-address={address}")]);
+        command.current_dir(&dir);
+        let _prometheus = Child::start(command);
+
+        apply_cron_job(namespace, "upd")?;
+        until("a run to report the typo", || {
+            let pods = namespace.pods("job-name")?;
+            let mut statuses = pods.iter().flat_map(Pod::containers);
+            ensure!(statuses.any(|it| it.to_string().contains("metrics-adapter.yml")));
+            Ok(())
+        })?;
+
+        apply_cron_job(namespace, "udp")?;
+        wait_for_job(namespace, "Failed")?;
+        until("the counter in Prometheus", || {
+            let query = "/api/v1/query?query=last_over_time(failed_rows%5B1h%5D)";
+            let response: Value = serde_json::from_str(&http::get(address, query)?.text())?;
+            let value = &response["data"]["result"][0]["value"][1];
+            ensure!(value == "7", "{response}");
+            Ok(())
+        })?;
+        wait_for_job(namespace, "Complete")
+    })
+}
+
+/// Applies the manual's CronJob, to run every minute. `key` is the spelling of `udp` in the adapter's configuration.
+fn apply_cron_job(namespace: &Namespace, key: &str) -> Result<()> {
+    let cron_job = block("yaml", "kind: CronJob")?
+        .replace("0 * * * *", "* * * * *")
+        .replace("my-report", &format!("'{TOOLS_IMAGE}', {PROGRAM}"));
+    let config = format!("inputs: [{{type: statsd, {key}: ':8125'}}]");
+    namespace.apply_files(&[
+        ("kustomization.yaml", KUSTOMIZATION),
+        ("report.yaml", &cron_job),
+        ("metrics-adapter.yml", &config),
+    ])
+}
+
+fn wait_for_job(namespace: &Namespace, condition: &str) -> Result<()> {
+    until(&format!("a Job that is {condition}"), || {
+        let query = "--output=jsonpath={.items[*].status.conditions[*].type}";
+        let conditions = namespace.kubectl(&["get", "jobs", query])?;
+        ensure!(conditions.contains(condition), "{conditions}");
+        Ok(())
+    })
+}
+
+/// Returns the path of a Prometheus that can discover pods, which Debian's build cannot. With a node, it is installed.
+fn install_prometheus() -> Result<PathBuf> {
+    let prefix = testing::cache_dir().join("prometheus");
+    let program = prefix.join("bin/prometheus");
+    if std::env::var_os(Node::VARIABLE).is_some() && !program.exists() {
+        let mut create = testing::needs::command("micromamba");
+        create.args(["create", "--yes", "--prefix"]).arg(&prefix);
+        create.args(["--override-channels", "--channel", "conda-forge"]);
+        testing::python::checked(create.arg("prometheus=2.34"))?;
+    }
+    Ok(program)
+}
+
+/// The manual's scrape job, with the default interval of one minute. It finds only the pods of this namespace.
+fn scrape_config(namespace: &Namespace) -> Result<String> {
+    let page = testing::readme::read("docs/alerts.md");
+    let config = page
+        .split("```")
+        .filter_map(|it| it.strip_prefix("yaml\n"))
+        .find(|it| it.contains("kubernetes_sd_configs"))
+        .context("docs/alerts.md has no scrape job for Kubernetes")?;
+
+    let node = std::env::var_os(Node::VARIABLE).context("there is no node")?;
+    let discovery = format!(
+        "role: pod, kubeconfig_file: '{}/kubeconfig', namespaces: {{names: [{}]}}",
+        node.display(),
+        namespace.name()
+    );
+    Ok(config.replace("role: pod", &discovery))
+}
