@@ -5,6 +5,7 @@ import itertools
 import signal
 import socket
 import threading
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -39,7 +40,8 @@ def attempt(request: Callable[[int], object], number: int) -> None:
 
 def repeat(request: Callable[[int], object]) -> None:
     """A request returns what it got, or None if there was nothing to do. A failed assertion is a wrong result."""
-    for number in itertools.count(1):
+    # The numbers start at the time in milliseconds, so that a restarted client repeats none.
+    for number in itertools.count(time.time_ns() // 1_000_000):
         if stopping.wait(0.2):
             return
         # The test takes this lock to wait for the requests in flight.

@@ -256,6 +256,36 @@ fn full_disk() -> Result<()> {
 }
 
 #[test]
+fn restart() -> Result<()> {
+    cell(
+        "requests fail until the servers run, with `trouble`; keys stay on their shards",
+        |it| {
+            prepare(it)?;
+            let journal = start(it)?;
+            let shards = || on_servers(it, "keys '*' | sort");
+            let old_shards = shards()?;
+
+            on_servers(it, "client pause 60000 write")?;
+            eventually(|| {
+                let clients = on_servers(it, "info clients")?;
+                ensure!(
+                    clients.contains("blocked_clients:1"),
+                    "no write is in flight"
+                );
+                Ok(())
+            })?;
+            it.reboot(&["demo-app-1", "demo-proxy-1"], || {
+                journal.rest()?.wait_for_failure("")?;
+                it.status(PROXY).shows("trouble: servers: 2 of 2")
+            })?;
+            check_writes(it, "")?;
+            ensure!(shards()? == old_shards, "keys have moved to another shard");
+            it.status(PROXY).becomes_ok()
+        },
+    )
+}
+
+#[test]
 fn new_secret() -> Result<()> {
     cell(
         "file first: no request fails, with a warning; servers first: `trouble` until the file follows",

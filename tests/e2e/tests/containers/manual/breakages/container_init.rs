@@ -37,13 +37,17 @@ fn check_unharmed(it: &Deployment, journal: &Journal) -> Result<()> {
 
 /// Starts the Redis example with one key, and saves it by a restart.
 fn start_redis(it: &Deployment) -> Result<()> {
+    it.small_volume("state", "8m")?;
+    start_redis_on_state_volume(it)
+}
+
+fn start_redis_on_state_volume(it: &Deployment) -> Result<()> {
     it.reader.save_files_of(README)?;
     let example = it
         .reader
         .commands_with("docs/container-init/state.md", "redis-server")?;
     it.set("start.sh", &format!("exec /init/{example}"))?;
     it.mount_clients("app")?;
-    it.small_volume("state", "8m")?;
     it.configure("app", "image: 'redis:7.2', entrypoint: [sh], command: [/shared/start.sh], volumes: ['state:/state']")?;
     it.run("docker compose up -d")?;
     it.reader
@@ -227,6 +231,45 @@ fn new_secret() -> Result<()> {
         !["token", "secret", "password"]
             .iter()
             .any(|word| file.to_lowercase().contains(word))
+    })
+}
+
+#[test]
+fn restart() -> Result<()> {
+    cell(
+        "the program starts without the service `init`, and serves",
+        |it| {
+            prepare(it)?;
+            it.configure("visitor", "restart: unless-stopped")?;
+            it.configure("app", "ports: ['127.0.0.1:8000:8000']")?;
+            let journal = start(it)?;
+            it.run(
+                "curl -s localhost:8000/slow > /dev/null 2>&1 &
+                 until docker exec demo-app-1 test -e /tmp/slow; do sleep 0.1; done",
+            )?;
+            it.reboot(&["demo-visitor-1"], || journal.rest()?.wait_for_failure(""))?;
+            journal.wait_for_work()?;
+            check_unharmed(it, &journal.rest()?)?;
+            it.reader.wait_for(
+                "docker inspect -f '{{.State.Health.Status}}' demo-app-1",
+                "healthy",
+            )
+        },
+    )
+}
+
+#[test]
+fn restart_with_saved_state() -> Result<()> {
+    cell("Redis has the keys of the last save", |it| {
+        // A small volume is in memory, and would be empty after the reboot.
+        it.add("volumes: {state: {}}")?;
+        start_redis_on_state_volume(it)?;
+        it.run(&format!(
+            "{REDIS} set apple green; docker exec {INIT} ctl state save; {REDIS} set apple yellow"
+        ))?;
+        it.reboot(&[], || Ok(()))?;
+        check_apple(it, "green")?;
+        it.status(INIT).is_ok()
     })
 }
 

@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 use std::fs;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::Reader;
 use super::journal::Journal;
@@ -185,6 +185,52 @@ impl Deployment {
             "{container} has kept its address"
         );
         Ok(())
+    }
+
+    /// Simulates a reboot of the host: kills all containers, and starts those that have a restart policy.
+    ///
+    /// `first` start before `meanwhile` runs. The others follow from the newest to the oldest, which reverses Compose's
+    /// order, so they get other addresses too. Unlike a power failure, this loses nothing that the kernel has cached.
+    pub(super) fn reboot(
+        &self,
+        first: &[&str],
+        meanwhile: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        self.print_addresses()?;
+        // A container that has finished or was stopped by hand is not running, and Docker leaves it alone.
+        let killed = self.output("docker kill $(docker ps -q --filter name=demo)")?;
+        let mut returning = Vec::new();
+        for id in killed.lines() {
+            let policy = self.inspect(id, ".HostConfig.RestartPolicy.Name")?;
+            if ["always", "unless-stopped"].contains(&policy.as_str()) {
+                returning.push(id);
+            }
+        }
+
+        for container in first {
+            let full_id = self.inspect(container, ".Id")?;
+            let position = returning.iter().position(|id| full_id.starts_with(id));
+            let position =
+                position.with_context(|| format!("{container} has no restart policy"))?;
+            returning.remove(position);
+            self.run(&format!("docker start {container}"))?;
+        }
+        meanwhile()?;
+        for id in returning {
+            self.run(&format!("docker start {id}"))?;
+        }
+        self.print_addresses()
+    }
+
+    fn print_addresses(&self) -> Result<()> {
+        const FORMAT: &str = "{{.Name}}{{range .NetworkSettings.Networks}} {{.IPAddress}}{{end}}";
+        let command = format!("docker inspect -f '{FORMAT}' $(docker ps -q --filter name=demo)");
+        println!("{}", self.output(&command)?);
+        Ok(())
+    }
+
+    fn inspect(&self, container: &str, field: &str) -> Result<String> {
+        self.output(&format!("docker inspect -f '{{{{{field}}}}}' {container}"))
     }
 
     pub(super) fn stall(&self, container: &str) -> Result<()> {

@@ -112,7 +112,7 @@ fn deploy() -> Result<()> {
 #[test]
 fn replace() -> Result<()> {
     cell(
-        "another instance leads; the dead member is a finding until it rejoins",
+        "another instance leads; the dead member is `trouble` until it rejoins",
         |it| {
             prepare(it)?;
             let journal = start(it)?;
@@ -124,7 +124,7 @@ fn replace() -> Result<()> {
                     leader(it)? != dead,
                     "an application leads without its sidecar"
                 );
-                it.status(&survivor).shows("members")
+                it.status(&survivor).shows("trouble: members")
             })?;
             it.status(&survivor).clears("members")?;
 
@@ -174,6 +174,23 @@ fn stall_beside_a_singleton() -> Result<()> {
         ensure!(tokens.len() == 1, "the job was restarted: {tokens:?}");
         it.status(&elector("demo")).is_ok()
     })
+}
+
+#[test]
+fn replace_beside_a_singleton() -> Result<()> {
+    cell(
+        "the job stops with its only elector, and one job runs when that returns",
+        |it| {
+            start_singleton(it)?;
+            it.replace("demo-elector-1", "demo_default", || {
+                it.reader.wait_for("flock -n shared/lock echo free", "free")
+            })?;
+            it.journal.wait_for_work()?;
+            let tokens = it.journal.results()?;
+            ensure!(tokens.len() == 2, "the job has run with {tokens:?}");
+            Ok(())
+        },
+    )
 }
 
 #[test]
@@ -269,6 +286,42 @@ fn new_secret() -> Result<()> {
             it.run(&format!("docker stop {project}-app-1"))?;
             ensure!(leader(it)? != project, "a stopped application leads");
             journal.expect_no_failure()
+        },
+    )
+}
+
+#[test]
+fn restart() -> Result<()> {
+    // The second member gets the address of the first, and each of the others that of another member.
+    const FIRST: [&str; 4] = [
+        "demo-1-app-1",
+        "demo-2-app-1",
+        "demo-3-app-1",
+        "demo-2-elector-1",
+    ];
+    cell(
+        "a member without a quorum is `trouble`; then one application leads, with a higher token",
+        |it| {
+            prepare(it)?;
+            start(it)?;
+            let tokens = it.journal.results()?;
+            it.reboot(&FIRST, || {
+                let journal = it.journal.rest()?;
+                it.status(&elector("demo-2")).shows("trouble: backend")?;
+                ensure!(
+                    journal.results()?.is_empty(),
+                    "an application leads without a quorum"
+                );
+                Ok(())
+            })?;
+
+            let journal = it.journal.rest()?;
+            leader(it)?;
+            ensure!(
+                journal.results()?.is_disjoint(&tokens),
+                "an old token is in use"
+            );
+            check_unharmed(it, &journal)
         },
     )
 }

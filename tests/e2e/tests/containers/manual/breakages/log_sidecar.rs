@@ -226,6 +226,31 @@ fn new_secret() -> Result<()> {
 }
 
 #[test]
+fn restart() -> Result<()> {
+    cell(
+        "each line is saved once, also if it was written before the sidecar's start",
+        |it| {
+            prepare(it)?;
+            start(it)?;
+            check_archive(it)?;
+
+            // The sidecar must die with unsaved lines, and the application with all of its lines in the journal.
+            it.run(&format!("docker exec {LOGS} ctl pause --for 5m"))?;
+            it.journal.wait_for_work()?;
+            it.pause_clients()?;
+            it.reboot(&["demo-app-1"], || {
+                it.resume_clients()?;
+                // The log rotates after 24 lines.
+                it.journal.wait_for_work()?;
+                it.journal.wait_for_work().map(drop)
+            })?;
+            check_unharmed(it)?;
+            it.run(&format!("docker exec {LOGS} verify"))
+        },
+    )
+}
+
+#[test]
 fn neighbour() -> Result<()> {
     const OF_BILLING: &str = "--config /etc/log-sidecar/billing.yml";
     cell(

@@ -1,5 +1,5 @@
-//! The adapter of the guide "one endpoint", beside a statsd client and prometheus_client. The reference is the
-//! application's own record of its sales.
+//! The adapter of the guide "one endpoint", beside a statsd client and prometheus_client, and the README's adapter
+//! with its fixed address. The reference is the application's own record of its sales.
 
 use anyhow::{Context, Result, ensure};
 
@@ -221,6 +221,73 @@ fn new_secret() -> Result<()> {
             it.run(&format!("docker exec {METRICS} ctl reload"))?;
             check_sales(it, &it.journal)?;
             it.status(METRICS).clears(": down")
+        },
+    )
+}
+
+/// Starts the README's example, which has a fixed address. Its counter begins above any number of real sales.
+fn start_at_fixed_address(it: &Deployment) -> Result<()> {
+    it.reader.save_files_of(README)?;
+    start(it)?;
+    it.run(
+        "docker exec demo-app-1 bash -c 'echo \"pushed_sales:5000|c\" > /dev/udp/metrics/8125'",
+    )?;
+    check_metric(it, "pushed_sales", || {
+        Ok(5000 + it.journal.successes()?.len())
+    })
+}
+
+/// statsd must reach the adapter's new process, whose counter starts at zero and misses no further sale.
+fn check_statsd_resumes(it: &Deployment) -> Result<()> {
+    let exported = || sum(&it.output(SCRAPE)?, "pushed_sales");
+    eventually(|| {
+        ensure!(exported()? > 0, "statsd does not arrive");
+        Ok(())
+    })?;
+    it.pause_clients()?;
+    let counted = exported()?;
+    ensure!(
+        counted < it.journal.successes()?.len(),
+        "the counter has not restarted: {counted}"
+    );
+
+    let later = it.journal.rest()?;
+    it.resume_clients()?;
+    later.wait_for_work()?;
+    check_metric(
+        it,
+        "pushed_sales",
+        || Ok(counted + later.successes()?.len()),
+    )?;
+    it.journal.expect_no_failure()?;
+    it.status(METRICS).is_ok()
+}
+
+#[test]
+fn replace_at_a_fixed_address() -> Result<()> {
+    cell(
+        "statsd reaches a new adapter without a restart of the application",
+        |it| {
+            start_at_fixed_address(it)?;
+            // Another container starts meanwhile, and must not get the adapter's address.
+            it.run(
+                "docker compose rm -sf metrics
+                 docker run -d --name demo-neighbour --network demo_default python:3.12-slim sleep 1h
+                 docker compose up -d --no-deps metrics",
+            )?;
+            check_statsd_resumes(it)
+        },
+    )
+}
+
+#[test]
+fn restart() -> Result<()> {
+    cell(
+        "the application works before the adapter runs; counters start at zero, and are then exact",
+        |it| {
+            start_at_fixed_address(it)?;
+            it.reboot(&["demo-app-1"], || it.journal.wait_for_work().map(drop))?;
+            check_statsd_resumes(it)
         },
     )
 }

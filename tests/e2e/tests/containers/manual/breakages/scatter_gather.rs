@@ -228,3 +228,24 @@ fn new_secret() -> Result<()> {
         },
     )
 }
+
+#[test]
+fn restart() -> Result<()> {
+    cell(
+        "requests fail until the leaves run, with `trouble`; none is partial",
+        |it| {
+            prepare(it)?;
+            let journal = start(it)?;
+            // A frozen leaf keeps requests in flight.
+            it.run("docker kill -s STOP demo-leaf-0-1")?;
+            journal.wait_for_failure("HTTP Error 504")?;
+
+            it.reboot(&["demo-app-1", "demo-search-1", "demo-leaf-1-1"], || {
+                journal.rest()?.wait_for_failure("HTTP Error 50")?;
+                it.status(SEARCH).shows("trouble...shard 0")
+            })?;
+            check_results(it, &[])?;
+            it.status(SEARCH).becomes_ok()
+        },
+    )
+}

@@ -46,15 +46,19 @@ fn during_batch(
     batch: &str,
     operation: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
+    submit_and_hold(it, batch)?;
+    operation()?;
+    it.set("hold", "")?;
+    check_batch(it, batch)
+}
+
+fn submit_and_hold(it: &Deployment, batch: &str) -> Result<()> {
     it.set("hold", "yes")?;
     submit(it, batch)?;
     it.reader.wait_for(
         &format!("{CLIENT} status"),
         &format!("pack: ... ready={} leased=2 ...", BATCH_FILES - 2),
-    )?;
-    operation()?;
-    it.set("hold", "")?;
-    check_batch(it, batch)
+    )
 }
 
 /// The client must succeed, each result must be right, and the queue must have nothing left.
@@ -75,9 +79,14 @@ fn check_results(it: &Deployment, batch: &str) -> Result<()> {
     it.output(&format!("docker exec -w /data/{batch} demo-app-1 sh -ec 'for file in *; do zcat ../packed/$file.gz | cmp - $file; done'")).map(drop)
 }
 
-fn check_each_ran_once(it: &Deployment, batches: usize) -> Result<()> {
+fn check_runs(it: &Deployment, expected: usize) -> Result<()> {
     let runs = it.journal.successes()?.len();
-    ensure!(runs == batches * BATCH_FILES, "gzip ran {runs} times");
+    ensure!(runs == expected, "gzip ran {runs} times");
+    Ok(())
+}
+
+fn check_each_ran_once(it: &Deployment, batches: usize) -> Result<()> {
+    check_runs(it, batches * BATCH_FILES)?;
     it.status(QUEUE).is_ok()
 }
 
@@ -294,6 +303,33 @@ fn new_secret() -> Result<()> {
             })?;
             it.status(WORKER).clears("trouble")?;
             check_each_ran_once(it, 1)
+        },
+    )
+}
+
+#[test]
+fn restart() -> Result<()> {
+    cell(
+        "all results arrive; a missing queue is `trouble`, and only the killed commands run again",
+        |it| {
+            prepare(it)?;
+            start(it)?;
+            submit_and_hold(it, "texts")?;
+            eventually(|| check_runs(it, 2))?;
+            it.reboot(&["demo-worker-1"], || {
+                it.set("hold", "")?;
+                it.status(WORKER).shows("trouble...queue")
+            })?;
+
+            // The reboot has killed the client that waited, and no other submits the files again.
+            it.reader.wait_for(
+                &format!("{CLIENT} status"),
+                &format!("pack: ... ready=0 leased=0 done={BATCH_FILES} dead=0 ..."),
+            )?;
+            check_results(it, "texts")?;
+            check_runs(it, BATCH_FILES + 2)?;
+            it.status(WORKER).becomes_ok()?;
+            it.status(QUEUE).becomes_ok()
         },
     )
 }
