@@ -9,4 +9,5 @@ services:
     image: ${PYTHON_IMAGE:-python:3.12-slim}
     command: [bash, -c, 'while sleep 1; do echo "orders:1|c" > /dev/udp/metrics/8125; done']
     init: true
+    restart: unless-stopped
     depends_on: [metrics]
