@@ -89,16 +89,21 @@ fn commands_for_the_application_disturb_nothing_else() -> Result<()> {
 #[test]
 fn replicas_share_the_requests_and_their_logs_are_rotated_without_loss() -> Result<()> {
     const REQUESTS: usize = 4000;
+    const BATCH: usize = 100;
     let reader = after_the_guide()?;
     reader.run(
         "sed -i 's/\"10000000\"/\"100000\"/' compose.yml; docker compose up -d --scale app=3",
     )?;
     reader.wait_for(STATUS, "All services work")?;
 
-    // These lines have 1 KB, so each replica rotates its log several times.
-    reader.run(&format!(
-        "curl -s -A $(printf %01000d 0) 'localhost:8000/session?[1-{REQUESTS}]' > responses"
-    ))?;
+    // These lines have 1 KB, so each replica rotates its log several times. The pauses give each file the seconds
+    // in which log-sidecar is guaranteed to find it.
+    for first in (0..REQUESTS).step_by(BATCH) {
+        let last = first + BATCH - 1;
+        reader.run(&format!(
+            "curl -s -A $(printf %01000d 0) 'localhost:8000/session?[{first}-{last}]' >> responses; sleep 1"
+        ))?;
+    }
     ensure!(reader.run("grep -c saved responses")?.trim() == REQUESTS.to_string());
     let counts = format!(
         "({SAVED_LOGS}) | grep -o 'GET /session?[0-9]* ' | sort | uniq -c | awk '{{print $1}}' | uniq -c | xargs"
