@@ -1,7 +1,7 @@
 {{/*
 Creates the ConfigMap of a sidecar, mounts it with the user's Secret, and sets .config.
 
-The name has a hash of the content. So a change rolls the pods, and a mistake stops that rollout.
+The name has a hash of the content, so a change rolls the pods.
 */}}
 {{- define "container-patterns.configure" }}
   {{- $file := eq .name "ambassador-proxy" | ternary "nutcracker.yml" (printf "%s.yml" .name) }}
