@@ -304,7 +304,7 @@ fn the_members_of_a_raft_group_are_spread_and_share_one_disruption_budget() {
 fn liveness_probes_tolerate_a_busy_node() {
     let is_manifest = |path: &&String| {
         let is_shipped = path.starts_with("kubernetes/") || path.starts_with("xtask/src/");
-        is_shipped && path.contains(".yaml")
+        (is_shipped && path.contains(".yaml")) || path.ends_with(".md")
     };
     let indent = |line: &str| line.len() - line.trim_start().len();
 
