@@ -31,19 +31,51 @@ case $log in
 *'{address}'*) log=${log%%'{address}'*}$(own_address)${log#*'{address}'} ;;
 esac
 
+# Discards input until a write to the log succeeds, and fails if the input ends first. The failed write may have left
+# half a line, so the next one begins with a line end.
+resume() {
+    while :; do
+        # The dot keeps the shell from removing line ends.
+        text=$(dd bs=65536 count=1 2>/dev/null; echo .)
+        [ "$text" != . ] || return 1
+        printf '\n%s' "${text%.}" 2>/dev/null >>"$log" && return
+    done
+}
+
+# Appends input to the log, as far as the volume has room. Fails if the last write has failed.
+append() {
+    [ "$last_status" -ne 0 ] || { cat >>"$log" && return; }
+    while resume; do
+        cat >>"$log" && return
+    done
+    return 1
+}
+
+# Copies the output of a command to the container's output and to the log.
+# `tee -a` alone would stop writing to the log after one failure.
+copy() {
+    { { "$@" | tee /dev/fd/4 >&3; } 4>&1 | append; } 3>&1
+    last_status=$?
+}
+
+read_batch() {
+    # dd exits after 256 reads (at most 4 MiB), so that the size of the log is checked regularly.
+    dd bs=16384 count=256 2>/dev/null
+}
+
 copy_and_rotate() {
     # Keep forwarding the container's output if the volume is full.
     set +e
+    last_status=0
     while :; do
-        # dd exits after 256 reads (at most 4 MiB), so that the size of the log is checked regularly.
-        dd bs=16384 count=256 2>/dev/null | tee -a "$log"
+        copy read_batch
 
         # The log is rotated only at the end of a line.
         if ! IFS= read -r rest_of_line; then
-            printf '%s' "$rest_of_line" | tee -a "$log"
+            copy printf '%s' "$rest_of_line"
             return
         fi
-        printf '%s\n' "$rest_of_line" | tee -a "$log"
+        copy printf '%s\n' "$rest_of_line"
 
         if [ "$(wc -c <"$log")" -ge "$max_bytes" ]; then
             mv -f "$log" "$log.1"
