@@ -57,7 +57,7 @@ pub const ALL: [MainContainer; 7] = [
         variable: "NGINX_IMAGE",
         public: "nginx:1.27",
         name: "nginx",
-        packages: &["nginx"],
+        packages: &["nginx", "curl"],
         program: None,
     },
     MainContainer {

@@ -149,6 +149,9 @@ fn the_status_names_each_stopped_service() -> Result<()> {
     reader.run("docker rm demo-init-1 demo-tools-1")?;
     reader.wait_for(STATUS, "All services work")?;
 
+    reader.run("sed -i s/replicas:8000/replicas:8001/ web/app.conf; docker compose exec -T web nginx -s reload")?;
+    fails_with("trouble  demo-web-1 is unhealthy")?;
+
     reader.run("docker pause demo-redis-1")?;
     fails_with("trouble  demo-redis-1 is paused")?;
     reader.run("docker unpause demo-redis-1; docker rm -f demo-web-1")?;
