@@ -324,7 +324,7 @@ fn the_printed_blocks_are_what_the_library_adds() {
             .args(["../patterns/kubernetes/helm", "../"].map(|it| chart.path(it)))
             .status();
         assert!(copied.unwrap().success());
-        let command = block("helm/blocks")
+        let command = block("helm template shop patterns")
             .unwrap()
             .replace("patterns/kubernetes/", "");
         let printed = chart
