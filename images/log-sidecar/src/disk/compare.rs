@@ -7,8 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tailing::disk::{Beginning, Inode, Stat};
-use tailing::prefix::Prefix;
+use tailing::disk::{FileFingerprint, Inode, Stat};
+use tailing::fingerprint::Fingerprint;
 use timestamps::WallNs;
 
 /// Results that were not requested for this long are discarded.
@@ -33,7 +33,7 @@ type Key = (Inode, u64);
 
 struct CachedResult {
     /// `None` while the file is being read.
-    beginning: Option<io::Result<Beginning>>,
+    result: Option<io::Result<FileFingerprint>>,
     /// When the entry was created, completed or last returned.
     at: Instant,
 }
@@ -57,26 +57,26 @@ impl Comparisons {
         stat: &Stat,
         end: u64,
         open: impl FnOnce() -> io::Result<Box<dyn Read + Send>>,
-    ) -> io::Result<Option<Beginning>> {
+    ) -> io::Result<Option<FileFingerprint>> {
         let key = (stat.inode, end);
         let modified_at = stat.modified_at;
         let mut state = self.0.lock();
         if let Some(cached) = state.results.get_mut(&key) {
-            match &cached.beginning {
+            match &cached.result {
                 None => {
                     // An earlier start of the thread may have failed.
                     self.ensure_thread(&mut state);
                     return Ok(None);
                 }
-                Some(Ok(beginning)) if beginning.modified_at == modified_at => {
+                Some(Ok(result)) if result.modified_at == modified_at => {
                     cached.at = Instant::now();
-                    return Ok(Some(beginning.clone()));
+                    return Ok(Some(result.clone()));
                 }
                 // The file was written to after the read began. The result is still returned once; otherwise a
                 // file that is written to all the time would never get one.
                 Some(_) => {
                     let cached = state.results.remove(&key);
-                    return cached.and_then(|cached| cached.beginning).transpose();
+                    return cached.and_then(|cached| cached.result).transpose();
                 }
             }
         }
@@ -87,13 +87,13 @@ impl Comparisons {
             content: open()?,
         };
         let is_wanted =
-            |cached: &CachedResult| cached.beginning.is_none() || cached.at.elapsed() < KEPT;
+            |cached: &CachedResult| cached.result.is_none() || cached.at.elapsed() < KEPT;
         if state.results.len() > 2 * state.cleaned_count {
             state.results.retain(|_, cached| is_wanted(cached));
             state.cleaned_count = state.results.len();
         }
         let cached = CachedResult {
-            beginning: None,
+            result: None,
             at: Instant::now(),
         };
         state.results.insert(key, cached);
@@ -126,13 +126,13 @@ impl Comparisons {
 
     fn read(&self, task: Task) {
         let (_, end) = task.key;
-        let prefix = Prefix::read(task.content, end);
-        let beginning = prefix.map(|prefix| Beginning {
-            prefix,
+        let fingerprint = Fingerprint::read(task.content, end);
+        let result = fingerprint.map(|fingerprint| FileFingerprint {
+            fingerprint,
             modified_at: task.modified_at,
         });
         let cached = CachedResult {
-            beginning: Some(beginning),
+            result: Some(result),
             at: Instant::now(),
         };
         self.0.lock().results.insert(task.key, cached);

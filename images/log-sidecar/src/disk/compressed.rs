@@ -67,7 +67,7 @@ struct Entry {
 #[derive(Clone, Copy, Default)]
 struct Content {
     size: u64,
-    head: Window,
+    signature: Window,
     edge: Window,
     is_damaged: bool,
     /// See [`Reading::hole`].
@@ -163,7 +163,7 @@ impl Compressed {
     /// The window at `end`, if it is known without reading the file.
     pub(super) fn window(&self, compressed: &Stat, end: u64) -> Option<Window> {
         let content = self.content(compressed)?;
-        [content.head, content.edge]
+        [content.signature, content.edge]
             .into_iter()
             .find(|window| end > 0 && window.end == end)
     }
@@ -281,17 +281,17 @@ impl Entry {
 impl Content {
     fn read(format: Format, file: &Arc<fs::File>, holes: &SavedHoles) -> io::Result<Self> {
         let mut reading = Reading::new(format, file, holes)?;
-        let mut head = Window::default();
+        let mut signature = Window::default();
         while reading.advance()? > 0 {
-            if head.end < WINDOW_BYTES {
+            if signature.end < WINDOW_BYTES {
                 let length = reading.recent.len().min(WINDOW_BYTES as usize);
-                head = Window::over(length as u64, &reading.recent[..length]);
+                signature = Window::over(length as u64, &reading.recent[..length]);
             }
         }
         let edge = Window::over(reading.end, &reading.recent);
         Ok(Self {
             size: reading.end,
-            head,
+            signature,
             edge,
             is_damaged: false,
             hole: reading.hole,

@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 use rustix::fs::OFlags;
 use rustix::process::{Resource, getrlimit};
 use tailing::disk::{
-    Beginning, Destination, Disk, File, Found, Inode, Neighbour, Recalled, Stat, Window, Writers,
-    beginning_now, has_compressed_extension,
+    Destination, Disk, File, FileFingerprint, Found, Inode, Neighbour, Recalled, Stat, Window,
+    Writers, fingerprint_now, has_compressed_extension,
 };
 
 use super::archive_format::Format;
@@ -399,7 +399,7 @@ impl Disk for Local {
     fn recall(&self, log: Recalled<'_>) {
         let Recalled {
             path,
-            head,
+            signature,
             tail,
             sent,
             seen,
@@ -409,8 +409,8 @@ impl Disk for Local {
             .then(|| self.open_with_hole(path)?.window(seen).ok()?)
             .flatten();
         for tail in [Some(tail), sent, unsaved].into_iter().flatten() {
-            if head.end > 0 && tail.end > 0 {
-                self.contents.holes.add(SavedPart { head, tail });
+            if signature.end > 0 && tail.end > 0 {
+                self.contents.holes.add(SavedPart { signature, tail });
             }
         }
     }
@@ -608,9 +608,9 @@ impl File for LocalFile {
         Window::read(self, end)
     }
 
-    fn beginning(&self, end: u64) -> io::Result<Option<Beginning>> {
+    fn fingerprint(&self, end: u64) -> io::Result<Option<FileFingerprint>> {
         if end <= READ_AT_ONCE_BYTES {
-            return beginning_now(self, end).map(Some);
+            return fingerprint_now(self, end).map(Some);
         }
         let stat = metadata::of_file(&self.file)?;
         let open = || match self.compressed() {

@@ -20,7 +20,7 @@ pub(super) struct Hole {
 /// The windows at both ends of the saved part of a log.
 #[derive(Clone, Copy)]
 pub(super) struct SavedPart {
-    pub(super) head: Window,
+    pub(super) signature: Window,
     pub(super) tail: Window,
 }
 
@@ -74,7 +74,11 @@ impl SavedHoles {
             .recognised
             .lock()
             .get(&hole.length)
-            .is_some_and(|heads| heads.iter().any(|head| begins_with(&hole.text, *head)));
+            .is_some_and(|signatures| {
+                signatures
+                    .iter()
+                    .any(|signature| begins_with(&hole.text, *signature))
+            });
         if self.includes_all || is_recognised {
             return Ok(true);
         }
@@ -99,12 +103,12 @@ impl SavedHoles {
             }
         }
         if furthest == Form::WithHole {
-            let head = Window::over(hole.text.len() as u64, &hole.text);
+            let signature = Window::over(hole.text.len() as u64, &hole.text);
             self.recognised
                 .lock()
                 .entry(hole.length)
                 .or_default()
-                .push(head);
+                .push(signature);
         }
         Ok(furthest == Form::WithHole)
     }
@@ -114,16 +118,16 @@ impl SavedHoles {
         let mut with_zeros = vec![0; hole.length.min(WINDOW_BYTES) as usize];
         with_zeros.extend(&hole.text);
 
-        // Most heads have the same length, so each length is hashed once.
-        let mut heads = BTreeMap::new();
+        // Most signatures have the same length, so each length is hashed once.
+        let mut signatures = BTreeMap::new();
         let mut candidates = Vec::new();
-        for SavedPart { head, tail } in self.parts.lock().iter().copied() {
-            let [with_hole, after_hole] = *heads
-                .entry(head.end)
-                .or_insert_with(|| [&with_zeros, &hole.text].map(|it| head_of(it, head.end)));
-            if with_hole == Some(head) && tail.end > hole.length {
+        for SavedPart { signature, tail } in self.parts.lock().iter().copied() {
+            let [with_hole, after_hole] = *signatures.entry(signature.end).or_insert_with(|| {
+                [&with_zeros, &hole.text].map(|it| signature_of(it, signature.end))
+            });
+            if with_hole == Some(signature) && tail.end > hole.length {
                 candidates.push((tail.end, Form::WithHole, tail));
-            } else if after_hole == Some(head) {
+            } else if after_hole == Some(signature) {
                 candidates.push((hole.length + tail.end, Form::AfterHole, tail));
             }
         }
@@ -132,10 +136,10 @@ impl SavedHoles {
     }
 }
 
-fn head_of(bytes: &[u8], end: u64) -> Option<Window> {
+fn signature_of(bytes: &[u8], end: u64) -> Option<Window> {
     Some(Window::over(end, bytes.get(..end as usize)?))
 }
 
-fn begins_with(bytes: &[u8], head: Window) -> bool {
-    head_of(bytes, head.end) == Some(head)
+fn begins_with(bytes: &[u8], signature: Window) -> bool {
+    signature_of(bytes, signature.end) == Some(signature)
 }

@@ -15,7 +15,7 @@ use timestamps::WallNs;
 
 use self::chunks::Chunks;
 use crate::digest::Digest;
-use crate::prefix::Prefix;
+use crate::fingerprint::Fingerprint;
 
 /// Maximum number of bytes in a [`Window`].
 pub const WINDOW_BYTES: u64 = 1024;
@@ -133,8 +133,8 @@ pub trait File: Send + Sync {
     ///
     /// # Errors
     /// The system call fails.
-    fn beginning(&self, end: u64) -> io::Result<Option<Beginning>> {
-        beginning_now(self, end).map(Some)
+    fn fingerprint(&self, end: u64) -> io::Result<Option<FileFingerprint>> {
+        fingerprint_now(self, end).map(Some)
     }
 }
 
@@ -142,12 +142,12 @@ pub trait File: Send + Sync {
 ///
 /// # Errors
 /// The system call fails.
-pub fn beginning_now<F: File + ?Sized>(file: &F, end: u64) -> io::Result<Beginning> {
+pub fn fingerprint_now<F: File + ?Sized>(file: &F, end: u64) -> io::Result<FileFingerprint> {
     // The time is read before the content, so lines that are written meanwhile have a later time.
     let modified_at = file.stat()?.modified_at;
-    let prefix = Prefix::read(FileReader { file, at: 0 }, end)?;
-    Ok(Beginning {
-        prefix,
+    let fingerprint = Fingerprint::read(FileReader { file, at: 0 }, end)?;
+    Ok(FileFingerprint {
+        fingerprint,
         modified_at,
     })
 }
@@ -188,11 +188,11 @@ pub fn has_compressed_extension(name: &[u8]) -> bool {
         .any(|ending| name.ends_with(ending))
 }
 
-/// The first bytes of a file.
+/// The fingerprint of the first bytes of a file, and the version of the file that was read for it.
 #[derive(Clone, Debug)]
-pub struct Beginning {
+pub struct FileFingerprint {
     /// The fingerprint of the bytes; `None` if the file is shorter than requested.
-    pub prefix: Option<Prefix>,
+    pub fingerprint: Option<Fingerprint>,
     /// Time of the last write to the file before it was read.
     pub modified_at: WallNs,
 }
@@ -313,8 +313,8 @@ pub trait Disk {
 pub struct Recalled<'a> {
     /// The last known path.
     pub path: &'a Path,
-    /// The beginning of the log.
-    pub head: Window,
+    /// The window over the first kilobyte of the log.
+    pub signature: Window,
     /// The end of the saved part.
     pub tail: Window,
     /// The end of an interrupted upload.

@@ -17,7 +17,7 @@ use timestamps::{WallMs, WallNs};
 
 use crate::digest::Digest;
 use crate::disk::{Inode, Window};
-use crate::prefix::{Fingerprint, Prefix};
+use crate::fingerprint::{Fingerprint, HashState};
 use crate::timeline::{LogName, Timelines};
 
 /// Recorded instead of the modification time if a file may differ from the saved content. No file has this
@@ -130,14 +130,15 @@ pub struct Generation {
     pub saved: u64,
     /// Largest size of the file that was seen.
     pub seen: u64,
-    /// The window at the beginning of the file.
-    pub head: Window,
+    /// The window over the first kilobyte. One short read tells most other files from this log.
+    #[serde(rename = "head")]
+    pub signature: Window,
     /// The window before `saved`.
     pub tail: Window,
     /// Fingerprint of all bytes before `saved`, or of fewer bytes if the content of the last object is not known.
     /// `None` if an earlier version has written the journal, which did not record it.
     #[serde(default, rename = "prefix")]
-    pub content: Option<Prefix>,
+    pub content: Option<Fingerprint>,
     /// Time of the last write to the file when it had this content.
     #[serde(default, rename = "modified_ns")]
     pub modified_at: WallNs,
@@ -192,7 +193,7 @@ pub struct Intent {
     /// Fingerprint of all bytes of the file before `end`. It identifies the file if the process crashes before the
     /// store has responded. `None` if an earlier version has written the journal.
     #[serde(default, rename = "prefix")]
-    pub content: Option<Fingerprint>,
+    pub content: Option<HashState>,
 }
 
 /// Bytes that were lost before they could be saved.
@@ -348,9 +349,9 @@ impl Generation {
 
     /// Fingerprint of all bytes before the end of the object that is being uploaded.
     #[must_use]
-    pub(crate) fn sent_content(&self) -> Option<Prefix> {
+    pub(crate) fn sent_content(&self) -> Option<Fingerprint> {
         let intent = self.intent.as_ref()?;
-        Some(Prefix::from_journal(intent.end, intent.content?))
+        Some(Fingerprint::from_journal(intent.end, intent.content?))
     }
 
     /// The fields that are equal in the labels of all objects of a generation.

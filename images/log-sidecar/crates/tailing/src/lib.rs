@@ -4,7 +4,7 @@
 //! its content begins, and the store is the record of what is saved. A crash at any moment therefore neither loses
 //! nor duplicates a line.
 //!
-//! Reading order: [`disk`] and [`store`] (the traits for files and objects), [`digest`] and [`prefix`] (hashes of
+//! Reading order: [`disk`] and [`store`] (the traits for files and objects), [`digest`] and [`fingerprint`] (hashes of
 //! content), [`generation`] (the content of a file until it is rotated), [`tail`] (rotation), [`object`] and
 //! [`seal`] (the format of objects), [`period`] and [`timeline`] (the times of the lines), [`save`] (the upload
 //! protocol), [`journal`] (the state that survives a crash), [`archive`] (listing what is saved) and [`recovery`]
@@ -15,9 +15,9 @@ pub mod disk;
 pub mod store;
 
 pub mod digest;
+pub mod fingerprint;
 pub mod generation;
 pub mod key_template;
-pub mod prefix;
 pub mod tail;
 
 pub mod journal;

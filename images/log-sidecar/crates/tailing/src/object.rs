@@ -14,8 +14,8 @@ use zstd::zstd_safe::{CCtx, CParameter};
 
 use crate::digest::{Digest, Sha256};
 use crate::disk::{File, Source};
+use crate::fingerprint::Fingerprint;
 use crate::generation::{Compression, Gap, Origin};
-use crate::prefix::Prefix;
 use crate::timeline::Timelines;
 
 /// How many bytes of a file are read, redacted and compressed at a time.
@@ -123,7 +123,7 @@ pub struct Content {
     pub compressed: Vec<u8>,
     /// Fingerprint of the whole file up to `end`, without redaction. `None` if the caller did not know the
     /// fingerprint of the content before the range.
-    pub original: Option<Prefix>,
+    pub original: Option<Fingerprint>,
 }
 
 /// Reads log files, replaces secrets and compresses the lines.
@@ -224,7 +224,7 @@ impl<'a> Encoder<'a> {
         &mut self,
         source: &Source<F>,
         label: &Label,
-        before: Option<Prefix>,
+        before: Option<Fingerprint>,
     ) -> Option<Content> {
         let range = Range {
             from: label.start,
@@ -253,10 +253,11 @@ impl<'a> Encoder<'a> {
         source: &Source<F>,
         range: Range,
         compression: Option<Compression>,
-        before: Option<Prefix>,
+        before: Option<Fingerprint>,
         inspect: &mut dyn FnMut(&[u8]),
     ) -> io::Result<Content> {
-        let mut original = before.filter(|prefix| prefix.end == range.from && prefix.is_resumed());
+        let mut original =
+            before.filter(|fingerprint| fingerprint.end == range.from && fingerprint.is_resumed());
         let mut output = Output::new(compression, &mut self.zstd_context)?;
         let mut hash = Sha256::default();
         let mut offset = range.from;

@@ -437,7 +437,7 @@ fn generation(found: &Found, file: &Source<impl File>, common: Common) -> Option
         start: seal.start,
         saved: seal.end,
         seen: seal.end,
-        head: window(common.end.min(WINDOW_BYTES))?,
+        signature: window(common.end.min(WINDOW_BYTES))?,
         tail: window(common.end)?,
         content: common.content,
         modified_at: found.stat.modified_at,

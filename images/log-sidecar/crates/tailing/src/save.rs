@@ -16,11 +16,11 @@ use timestamps::{WallMs, WallNs};
 
 use crate::archive;
 use crate::disk::{self, File, Source, WINDOW_BYTES, Window};
+use crate::fingerprint::Fingerprint;
 use crate::generation::{Compression, Generation, Intent, Phase, UNCERTAIN_TIME};
 use crate::journal::{Entry, Journal};
 use crate::object::{Content, Encoder, Label, Range, Seal};
 use crate::period::{self, Period, Run, Timestamps, Unsaved};
-use crate::prefix::Prefix;
 use crate::seal::{self, Layout};
 use crate::store::{Failure, Store, Stored};
 use crate::timeline::{self, Span, SpanReaders, Timelines};
@@ -281,12 +281,12 @@ impl<S: Store> Saver<'_, S> {
                 },
             )
             .ok()?;
-        let head = window(part, content.end.min(WINDOW_BYTES));
+        let signature = window(part, content.end.min(WINDOW_BYTES));
         let tail = window(part, content.end);
         is_as_seen(part).then_some(Lines {
             content,
             span: span_reader.map_or(Some(Span::UNKNOWN), |reader| reader.finish()),
-            windows: head.zip(tail),
+            windows: signature.zip(tail),
         })
     }
 
@@ -304,8 +304,8 @@ impl<S: Store> Saver<'_, S> {
             windows,
         } = lines;
         let mut generation = part.generation.clone();
-        if let Some((head, tail)) = windows {
-            generation.head = head;
+        if let Some((signature, tail)) = windows {
+            generation.signature = signature;
             generation.tail = tail;
         }
         generation.intent = Some(Box::new(Intent {
@@ -379,7 +379,7 @@ impl<S: Store> Saver<'_, S> {
         // file is compared.
         let is_content_known = part.generation.sent_content().is_some();
         if !is_content_known && existing_label.redaction == label.redaction {
-            generation.content = Some(Prefix::unlike_any_file(existing_label.end));
+            generation.content = Some(Fingerprint::unlike_any_file(existing_label.end));
             generation.modified_at = UNCERTAIN_TIME;
         }
         Ok(acknowledged(generation, &existing_label, existing.bytes))
@@ -391,7 +391,7 @@ impl<S: Store> Saver<'_, S> {
         &mut self,
         part: &Part<F>,
         existing_label: &Label,
-    ) -> Option<Option<Prefix>> {
+    ) -> Option<Option<Fingerprint>> {
         if existing_label.start != part.generation.saved {
             return None;
         }
@@ -566,9 +566,11 @@ fn has_saved_content<F: File>(part: &Part<F>) -> bool {
         return true;
     }
     // A file that cannot be read cannot be saved again either. The scan reports it.
-    let beginning = disk::beginning_now(file.as_ref(), saved.end);
-    beginning.map_or(true, |beginning| {
-        beginning.prefix.is_some_and(|prefix| prefix.is_same(saved))
+    let result = disk::fingerprint_now(file.as_ref(), saved.end);
+    result.map_or(true, |result| {
+        result
+            .fingerprint
+            .is_some_and(|fingerprint| fingerprint.is_same(saved))
     })
 }
 

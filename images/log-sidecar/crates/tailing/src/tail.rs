@@ -31,11 +31,11 @@ mod indexed;
 mod lists;
 mod log;
 mod lookup;
+mod lookup_hash;
 mod names;
 mod neighbours;
 pub(crate) mod numbered;
 mod observe;
-mod opening;
 mod order;
 mod owners;
 mod recent;
@@ -550,7 +550,7 @@ impl<D: Disk> Tail<D> {
         } else if is_first_poll && let Some(file) = followed.file() {
             log.generation.resume_content(file.as_ref());
         }
-        log.opening = seen.opening;
+        log.lookup_hash = seen.lookup_hash;
         if stat.size > previous_size && is_complete {
             // The new lines belong to a new log, which checks the file itself.
             followed.trust = Trust::Unseen;
@@ -559,7 +559,7 @@ impl<D: Disk> Tail<D> {
 
         followed.stat = stat;
         followed.edge = seen.edge;
-        self.repeats.add_seen(seen.head);
+        self.repeats.add_seen(seen.signature);
         self.repeats.add_seen(seen.edge);
         if stat.size > previous_size {
             log.grown_at = now.monotonic;
@@ -584,16 +584,16 @@ impl<D: Disk> Tail<D> {
             log.remember(added);
         }
         // After a restart, the file is found again by its beginning.
-        let has_longer_head = log.generation.head.end < seen.head.end;
-        if has_longer_head {
-            log.generation.head = seen.head;
+        let has_longer_signature = log.generation.signature.end < seen.signature.end;
+        if has_longer_signature {
+            log.generation.signature = seen.signature;
         }
         // An entry for each failed append would use up the space that the journal has reserved on a full volume.
         log.is_unwritten |= is_compared;
         let is_full = self
             .volumes
             .was_full_since(log.generation.inode, now.monotonic);
-        if has_longer_head || log.is_unwritten && !is_full {
+        if has_longer_signature || log.is_unwritten && !is_full {
             self.write(slot);
         }
     }
@@ -900,7 +900,7 @@ impl<D: Disk> Tail<D> {
         let recent = old_log.recent.take();
         let due_since = old_log.due_since;
         let grown_at = old_log.grown_at;
-        let opening = old_log.opening;
+        let lookup_hash = old_log.lookup_hash;
         let is_unwatched = std::mem::take(&mut old_log.is_unwatched);
         let state = old_log.state.hand_over();
         new_generation.id.round = self.next_round(&new_generation, now).max(round_min);
@@ -913,7 +913,7 @@ impl<D: Disk> Tail<D> {
             log.recent = recent;
             log.due_since = due_since;
             log.grown_at = grown_at;
-            log.opening = opening;
+            log.lookup_hash = lookup_hash;
             log.is_unwatched = is_unwatched;
             log.wait_for_search(self.scans.count());
         }

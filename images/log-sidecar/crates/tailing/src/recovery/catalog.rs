@@ -47,7 +47,7 @@ pub(super) struct Catalog {
     /// Number of keys that were listed for the samples.
     sampled_keys: usize,
     /// The first bytes of the samples that were downloaded.
-    pub(super) openings: BTreeMap<GenerationKey, Vec<u8>>,
+    pub(super) first_saved_bytes: BTreeMap<GenerationKey, Vec<u8>>,
 }
 
 /// A directory of the stream, or one on the way there.

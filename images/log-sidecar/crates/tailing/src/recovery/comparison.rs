@@ -9,9 +9,9 @@ use super::template::Hour;
 use crate::archive::{self, GenerationKey, Object, Objects, REQUESTS, Saved};
 use crate::digest::Digest;
 use crate::disk::{File, FileReader, Source};
+use crate::fingerprint::Fingerprint;
 use crate::generation::Origin;
 use crate::object::{Encoder, Label};
-use crate::prefix::Prefix;
 use crate::store::{Failure, Reader};
 
 /// Compares one file with generations in the store.
@@ -32,7 +32,7 @@ pub(super) struct Common {
     /// End offset of the last object whose content is also in the file.
     pub(super) end: u64,
     /// Fingerprint of the file's content before `end`. `None` if the first objects are gone.
-    pub(super) content: Option<Prefix>,
+    pub(super) content: Option<Fingerprint>,
 }
 
 /// The part of a file that one generation has.
@@ -75,7 +75,7 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
             spans.push(predecessor);
         }
 
-        let mut content = Some(Prefix::default());
+        let mut content = Some(Fingerprint::default());
         for span in spans.iter().rev() {
             if !self.has_chain(span, &label, &mut content)
                 && !self.has_objects(span, &mut content).await?
@@ -88,7 +88,7 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
                 file: self.file,
                 at: 0,
             };
-            content = Prefix::read(reader, end).ok().flatten();
+            content = Fingerprint::read(reader, end).ok().flatten();
         }
         let saved = self.open(key, listing).await?;
         Ok(saved.map(|saved| Common {
@@ -203,7 +203,7 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
 
     /// Whether the file gives the chained digest of a generation, if it is redacted like the object with the label
     /// `model`. If so, extends `content`.
-    fn has_chain(&mut self, span: &Span, model: &Label, content: &mut Option<Prefix>) -> bool {
+    fn has_chain(&mut self, span: &Span, model: &Label, content: &mut Option<Fingerprint>) -> bool {
         let mut label = model.clone();
         let mut chain = Digest::default();
         let mut extended = content.clone();
@@ -227,7 +227,7 @@ impl<R: Reader, F: File> Comparison<'_, '_, R, F> {
     async fn has_objects(
         &mut self,
         span: &Span,
-        content: &mut Option<Prefix>,
+        content: &mut Option<Fingerprint>,
     ) -> Result<bool, Failure> {
         let store = self.store;
         let mut objects = self.list(&span.key).await?.objects;

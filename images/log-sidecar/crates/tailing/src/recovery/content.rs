@@ -5,13 +5,13 @@ use std::io::{self, BufRead, BufReader, Read};
 use redaction::Comparison;
 
 use crate::disk::{File, FileReader, Source};
+use crate::fingerprint::Fingerprint;
 use crate::generation::Compression;
 use crate::object::{Content, Encoder, Label};
-use crate::prefix::Prefix;
 use crate::store::{Failure, Listed, Reader};
 
-/// Maximum length of an [`opening`].
-const OPENING_BYTES: u64 = 256;
+/// Maximum length of the result of [`first_saved_bytes`].
+const FIRST_BYTES_MAX: u64 = 256;
 
 /// How much of the saved lines a file must have.
 #[derive(Clone, Copy, PartialEq)]
@@ -29,7 +29,7 @@ pub async fn same_content<F: File>(
     encoder: &mut Encoder<'_>,
     file: &Source<F>,
     (object, label): (&Listed, &Label),
-    before: Option<Prefix>,
+    before: Option<Fingerprint>,
 ) -> Result<Option<Content>, Failure> {
     let Some(content) = encoder.like(file, label, before) else {
         return Ok(None);
@@ -86,7 +86,7 @@ pub(super) async fn end_within<F: File>(
 }
 
 /// Reads the first bytes of an object, as far as redaction cannot have changed them.
-pub(super) async fn opening(
+pub(super) async fn first_saved_bytes(
     store: &impl Reader,
     (object, label): (&Listed, &Label),
 ) -> Result<Vec<u8>, Failure> {
@@ -96,7 +96,7 @@ pub(super) async fn opening(
         Compression::of_key(&object.key).map(|it| it.decompress(&compressed[..]))
     {
         // The complete comparison notices a damaged object.
-        let _ = text.take(OPENING_BYTES).read_to_end(&mut bytes);
+        let _ = text.take(FIRST_BYTES_MAX).read_to_end(&mut bytes);
     }
     if label.redaction.is_some() {
         // The name of a rule is written in brackets, which may be quoted.

@@ -8,7 +8,7 @@ use timestamps::{WallMs, WallNs};
 
 use super::catalog::{Catalog, FileId, SAMPLED_AT_ONCE, Sample};
 use super::comparison::{Common, Comparison};
-use super::content::{end_within, opening};
+use super::content::{end_within, first_saved_bytes};
 use super::template::Hour;
 use super::{NUMBERED, OLDER_DIRS, Relation, file_id, same_content};
 use crate::archive::GenerationKey;
@@ -253,9 +253,11 @@ impl<R: Reader, F: File> Search<'_, '_, R, F> {
         if !self.has_byte(label.start) || self.has_byte(label.end.saturating_sub(1)) {
             return Ok(None);
         }
-        let saved = match self.catalog.openings.entry(key.clone()) {
+        let saved = match self.catalog.first_saved_bytes.entry(key.clone()) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(opening(self.store, (listed, label)).await?),
+            Entry::Vacant(entry) => {
+                entry.insert(first_saved_bytes(self.store, (listed, label)).await?)
+            }
         };
         let mut bytes = vec![0; saved.len()];
         let length = self

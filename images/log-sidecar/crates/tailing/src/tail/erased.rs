@@ -16,10 +16,10 @@ impl<D: Disk> Tail<D> {
         file: &D::File,
         now: Now,
     ) {
-        let Some(head) = unidentified.unclaimed_head.take() else {
+        let Some(signature) = unidentified.unclaimed_signature.take() else {
             return;
         };
-        if head.is_in(file).unwrap_or(true) || unidentified.wiped_bytes.is_some() {
+        if signature.is_in(file).unwrap_or(true) || unidentified.wiped_bytes.is_some() {
             return;
         }
 
@@ -27,7 +27,7 @@ impl<D: Disk> Tail<D> {
         let sequence = unidentified.sequence.take();
         let sequence = sequence.unwrap_or_else(|| self.sequences.next(&found.stream));
         let generation = Generation {
-            head,
+            signature,
             seen: unidentified.stat.size,
             ..self.first_generation(found, sequence, now)
         };

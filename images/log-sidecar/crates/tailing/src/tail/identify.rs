@@ -14,15 +14,15 @@ use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Followed, Log, State};
 use super::lookup::Key;
+use super::lookup_hash::read_lookup_bytes;
 use super::names::{file_name, numbered_original};
 use super::numbered::Originals;
-use super::opening::read_opening;
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Slot, Tail};
 use crate::disk::{Disk, File, Found, Inode, WINDOW_BYTES, Window};
+use crate::fingerprint::Fingerprint;
 use crate::generation::{Generation, GenerationId, Phase, escaped};
 use crate::period::Period;
-use crate::prefix::Prefix;
 
 /// The name by which users of log-sidecar select the log lines of this module.
 const LOG_TARGET: &str = "log_sidecar::tail::strangers";
@@ -169,8 +169,8 @@ impl<D: Disk> Tail<D> {
                 }
             }
             Identity::ProbablyNew if !stat.is_compressed => {
-                let head = file.window(stat.size.min(WINDOW_BYTES));
-                unidentified.unclaimed_head = head.ok().flatten();
+                let signature = file.window(stat.size.min(WINDOW_BYTES));
+                unidentified.unclaimed_signature = signature.ok().flatten();
                 self.unidentified_files.insert(inode, unidentified);
             }
             Identity::CopyOf(_) | Identity::ProbablyNew | Identity::Unknown => {
@@ -221,7 +221,8 @@ impl<D: Disk> Tail<D> {
         let other_stream = Some(original_stream).filter(|it| *it != own_stream);
         for stream in [own_stream].into_iter().chain(other_stream) {
             let path = &unidentified.found.path;
-            let slots = self.related_logs(&stream, path, &stat, || read_opening(file, stat.size));
+            let slots =
+                self.related_logs(&stream, path, &stat, || read_lookup_bytes(file, stat.size));
             match self.identify_in(&stream, &slots, unidentified, file, now) {
                 Identity::New => {}
                 identity => return identity,
@@ -251,7 +252,7 @@ impl<D: Disk> Tail<D> {
     ) -> Identity {
         let stat = unidentified.stat;
         let mut is_comparing = false;
-        let mut slot_with_same_head = None;
+        let mut slot_with_same_signature = None;
         let path = &unidentified.found.path;
         for slot in related_slots {
             let Some(log) = self.logs.get(slot) else {
@@ -262,17 +263,17 @@ impl<D: Disk> Tail<D> {
                 continue;
             }
             if log.is_barely_known() {
-                let head = log.generation.head;
+                let signature = log.generation.signature;
                 let may_continue = log.is_own_file(&stat)
-                    || slot_with_same_head.is_none() && log.may_have_moved_to(path, &stat);
-                if may_continue && head.end > 0 && head.is_in(file).unwrap_or(false) {
-                    slot_with_same_head = Some(*slot);
+                    || slot_with_same_signature.is_none() && log.may_have_moved_to(path, &stat);
+                if may_continue && signature.end > 0 && signature.is_in(file).unwrap_or(false) {
+                    slot_with_same_signature = Some(*slot);
                 }
                 continue;
             }
             match log.continues_in(&unidentified.found.path, file, &stat) {
-                Verdict::Yes if log.is_known_by_head(stat.size) => {
-                    slot_with_same_head = Some(*slot)
+                Verdict::Yes if log.is_known_by_signature(stat.size) => {
+                    slot_with_same_signature = Some(*slot)
                 }
                 Verdict::Yes if self.may_find_own_file(log, &unidentified.found) => {
                     is_comparing = true
@@ -303,14 +304,14 @@ impl<D: Disk> Tail<D> {
                 unidentified.copy_of = Some((original, stat.size));
                 return Identity::CopyOf(original);
             }
-            Identity::ProbablyNew if may_wait && slot_with_same_head.is_none() => {
+            Identity::ProbablyNew if may_wait && slot_with_same_signature.is_none() => {
                 return Identity::ProbablyNew;
             }
             Identity::ProbablyNew | Identity::Unknown if may_wait => return Identity::Unknown,
             _ => {}
         }
         // A log that matches only by its first bytes has nothing saved, so the whole file is saved either way.
-        slot_with_same_head.map_or(Identity::New, Identity::Continues)
+        slot_with_same_signature.map_or(Identity::New, Identity::Continues)
     }
 
     /// Whether a copy must wait, because a file with the missing log's inode number is still unidentified. If the copy
@@ -430,15 +431,15 @@ impl<D: Disk> Tail<D> {
                 continue;
             }
             // The log may have grown since it was copied.
-            let begins_alike =
-                stat.size < generation.head.end || generation.head.is_in(file).unwrap_or(false);
+            let begins_alike = stat.size < generation.signature.end
+                || generation.signature.is_in(file).unwrap_or(false);
             if !begins_alike {
                 continue;
             }
             let Some(log_file) = self.borrow_file(log) else {
                 // The closed file was moved or deleted. The next search will show that.
-                let has_head = generation.head.end <= stat.size;
-                return if has_head {
+                let has_signature = generation.signature.end <= stat.size;
+                return if has_signature {
                     Identity::Unknown
                 } else {
                     Identity::ProbablyNew
@@ -472,16 +473,16 @@ impl<D: Disk> Tail<D> {
         };
         let log_content = match (log.content_at(size), log.state.followed()) {
             (Some(content), _) => Some(content),
-            (None, Some(_)) => match self.borrow_file(log).map(|file| file.beginning(size)) {
+            (None, Some(_)) => match self.borrow_file(log).map(|file| file.fingerprint(size)) {
                 None | Some(Ok(None)) => return Verdict::Later,
-                Some(Ok(Some(beginning))) => beginning.prefix,
+                Some(Ok(Some(result))) => result.fingerprint,
                 Some(Err(_)) => None,
             },
             (None, None) => None,
         };
-        let copy = match copy.beginning(size) {
+        let copy = match copy.fingerprint(size) {
             Ok(None) => return Verdict::Later,
-            Ok(Some(beginning)) => beginning.prefix,
+            Ok(Some(result)) => result.fingerprint,
             Err(_) => None,
         };
         match log_content.zip(copy) {
@@ -493,18 +494,18 @@ impl<D: Disk> Tail<D> {
     /// Whether a file has the first kilobyte of a known log, or is shorter and has nothing else.
     fn begins_like_known_log(&self, found: &Found, file: &D::File) -> bool {
         let Ok(stat) = file.stat() else { return false };
-        let first_bytes = read_opening(file, stat.size).unwrap_or_default();
+        let first_bytes = read_lookup_bytes(file, stat.size).unwrap_or_default();
         let begins_alike = |log: &Log<D::File>| {
-            let head = log.generation.head;
+            let signature = log.generation.signature;
             if log.end() == 0 && !log.is_busy() {
                 return false;
             }
-            if head.end <= stat.size {
-                return head.end > 0 && head.is_in(file).unwrap_or(false);
+            if signature.end <= stat.size {
+                return signature.end > 0 && signature.is_in(file).unwrap_or(false);
             }
             match log.source().window(stat.size) {
                 Ok(Some(window)) => window.is_in(file).unwrap_or(false),
-                _ => (log.opening.is_in(&first_bytes))
+                _ => (log.lookup_hash.is_in(&first_bytes))
                     .unwrap_or_else(|| log.may_be_copied_to(&found.path, &stat)),
             }
         };
@@ -596,9 +597,9 @@ impl<D: Disk> Tail<D> {
             start: 0,
             saved: 0,
             seen: 0,
-            head: Window::nothing(),
+            signature: Window::nothing(),
             tail: Window::nothing(),
-            content: Some(Prefix::default()),
+            content: Some(Fingerprint::default()),
             modified_at: WallNs::ZERO,
             closed_at: None,
             objects: 0,

@@ -16,8 +16,8 @@ use timestamps::WallNs;
 use super::log::{Log, State};
 use super::names::{file_name, is_copy_name, is_rotated_name, numbered_original};
 use crate::disk::{File, Stat, Window, has_compressed_extension};
+use crate::fingerprint::Fingerprint;
 use crate::generation::{Cause, Generation, unescaped};
-use crate::prefix::Prefix;
 
 /// Minimum number of equal bytes that identifies a copy without other evidence. Fewer prove nothing, because
 /// many logs begin with the same lines.
@@ -25,7 +25,7 @@ pub(super) const PROOF_BYTES: u64 = 1024;
 
 /// The beginning of a log, as far as it is remembered.
 struct Known {
-    content: Prefix,
+    content: Fingerprint,
     /// A window over the last bytes of `content`, which its digest may not cover.
     tail: Option<Window>,
 }
@@ -49,8 +49,11 @@ impl<F: File> Log<F> {
             return Verdict::No;
         }
         // The first kilobyte rules out most files at once. Comparing the whole content may take a while.
-        let head = &self.generation.head;
-        if head.end > 0 && head.end <= stat.size && !head.is_in(file).unwrap_or(false) {
+        let signature = &self.generation.signature;
+        if signature.end > 0
+            && signature.end <= stat.size
+            && !signature.is_in(file).unwrap_or(false)
+        {
             return Verdict::No;
         }
 
@@ -72,12 +75,12 @@ impl<F: File> Log<F> {
             return Verdict::Later;
         }
 
-        let beginning = match file.beginning(known_end) {
-            Ok(Some(beginning)) => beginning.prefix,
+        let result = match file.fingerprint(known_end) {
+            Ok(Some(result)) => result.fingerprint,
             Ok(None) => return Verdict::Later,
             Err(_) => return Verdict::No,
         };
-        let is_same = beginning.is_some_and(|prefix| prefix.is_same(&known.content));
+        let is_same = result.is_some_and(|fingerprint| fingerprint.is_same(&known.content));
         // After a restart, the last bytes of the saved content are known by the window alone.
         let has_tail = known
             .tail
@@ -111,7 +114,7 @@ impl<F: File> Log<F> {
 
     /// Whether nothing but the first kilobyte proves that a file of this size continues this log. That is so
     /// after a restart, if nothing was saved before.
-    pub(super) fn is_known_by_head(&self, size: u64) -> bool {
+    pub(super) fn is_known_by_signature(&self, size: u64) -> bool {
         self.generation.saved == 0 && self.longest_known(size).is_none()
     }
 
@@ -150,7 +153,7 @@ impl<F: File> Log<F> {
     /// and only the beginning is known of a log with nothing saved.
     fn continues_without_digest(&self, path: &Path, file: &F, stat: &Stat) -> Verdict {
         let Generation {
-            head,
+            signature,
             tail,
             content,
             saved,
@@ -158,7 +161,7 @@ impl<F: File> Log<F> {
         } = &self.generation;
         let has_window = |window: &Window| window.is_in(file).unwrap_or(false);
         // A copy that is still being written may be shorter. Files that have the name of the log itself are new.
-        if stat.size < head.end && self.has_name(|name| name == file_name(path)) {
+        if stat.size < signature.end && self.has_name(|name| name == file_name(path)) {
             return Verdict::No;
         }
         if self.is_busy() {
@@ -166,7 +169,7 @@ impl<F: File> Log<F> {
         }
         if *saved == 0 {
             // If nothing is saved yet, a wrong verdict only causes a few lines to be saved again.
-            if head.end == 0 || !has_window(head) {
+            if signature.end == 0 || !has_window(signature) {
                 return Verdict::No;
             }
             if self.unsaved() > 0 {
@@ -175,7 +178,7 @@ impl<F: File> Log<F> {
             return Verdict::Yes;
         }
 
-        let has_both = stat.size >= *saved && has_window(head) && has_window(tail);
+        let has_both = stat.size >= *saved && has_window(signature) && has_window(tail);
         if content.is_none() && has_both {
             Verdict::Yes
         } else {

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use timestamps::MonotonicMs;
 
+use super::lookup_hash::LookupHash;
 use super::names::file_name;
-use super::opening::Opening;
 use super::recent::Recent;
 use super::scans::ScanCount;
 use super::tickets::Ticket;
 use crate::disk::{Destination, Found, Source, Stat, Window};
+use crate::fingerprint::Fingerprint;
 use crate::generation::{Cause, Generation, Phase, UNCERTAIN_TIME, unescaped};
-use crate::prefix::Prefix;
 
 /// Maximum number of unsaved bytes that are compared with the file at each check.
 const COMPARED_BYTES: u64 = 512 * 1024;
@@ -25,8 +25,8 @@ pub(super) struct Log<F> {
     pub(super) state: State<F>,
     /// The last bytes of the log, if they are in memory.
     pub(super) recent: Option<Box<Recent>>,
-    /// The first bytes of the log, by which its copies find it. Empty until a poll has read them.
-    pub(super) opening: Opening,
+    /// The key under which copies look the log up. Empty until a poll has read them.
+    pub(super) lookup_hash: LookupHash,
     pub(super) upload: Upload,
     /// Whether the file was closed for lack of descriptors, although it may get more lines.
     pub(super) is_unwatched: bool,
@@ -314,7 +314,7 @@ impl<F> Log<F> {
             generation,
             state,
             recent: None,
-            opening: Opening::new(&[]),
+            lookup_hash: LookupHash::new(&[]),
             upload: Upload::default(),
             is_unwatched: false,
             grown_at: now,
@@ -328,7 +328,7 @@ impl<F> Log<F> {
         }
     }
 
-    /// The stream of further lines, in which the copies of the log's file are found too.
+    /// The stream to which new lines are saved. Rotated copies of the log's file are looked up in this stream too.
     pub(super) fn stream(&self) -> &Arc<str> {
         self.new_destination
             .as_ref()
@@ -349,7 +349,7 @@ impl<F> Log<F> {
     pub(super) fn apply(&mut self, event: Event<F>, now: MonotonicMs, scans: ScanCount) {
         if matches!(event, Event::Found(_)) {
             // A copy may be shorter than the log, and go on with other lines.
-            self.opening = Opening::new(&[]);
+            self.lookup_hash = LookupHash::new(&[]);
             self.is_unwatched = false;
         }
         self.state = self.state.hand_over().next(event, now, scans);
@@ -492,7 +492,7 @@ impl<F> Log<F> {
     }
 
     /// The fingerprint of the log's first `end` bytes, if it is known without reading the file.
-    pub(super) fn content_at(&self, end: u64) -> Option<Prefix> {
+    pub(super) fn content_at(&self, end: u64) -> Option<Fingerprint> {
         if let Some(saved) = &self.generation.content
             && saved.end == end
         {

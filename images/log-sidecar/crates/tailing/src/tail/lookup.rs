@@ -12,8 +12,8 @@ use timestamps::WallNs;
 
 use super::indexed::{Entry, List};
 use super::log::{Log, State};
+use super::lookup_hash::{LOOKUP_BYTES, LookupHash, hashed};
 use super::names::{archived_paths, dir_of, file_name, unnumbered_paths};
-use super::opening::{OPENING_BYTES, Opening, hashed};
 use super::unidentified::UnidentifiedFile;
 use super::{Slot, Tail};
 use crate::disk::{Disk, Found, Stat};
@@ -30,8 +30,8 @@ pub(super) enum Key<'k> {
     /// The present or the first name of a file. Files of which nothing is uploaded also have it with their directory in
     /// place of the stream.
     Name(&'k str, &'k [u8]),
-    /// The [`Opening::hash`] of a log.
-    Opening(&'k str, u32),
+    /// The [`LookupHash::hash`] of a log.
+    FirstBytes(&'k str, u32),
     /// Number and time of birth of the file in which a log began.
     FirstFile(&'k str, u64, WallNs),
     /// The last path of a log. Unidentified files have the paths of their possible originals.
@@ -83,17 +83,17 @@ impl<D: Disk> Tail<D> {
             return by_name().collect();
         };
         // A log may have been shorter than its copy when it was last read.
-        let openings = opening_keys(stream, &first_bytes, 0);
-        let by_opening = || self.logs.with_hashes(&openings);
+        let keys = first_bytes_keys(stream, &first_bytes, 0);
+        let by_first_bytes = || self.logs.with_hashes(&keys);
         // The first bytes of a tiny file do not find the logs that have grown since it was copied.
-        if has_few_names || first_bytes.len() < OPENING_BYTES {
-            let by_opening = by_opening().take_while(|_| is_name_unreliable);
-            return by_name().chain(by_opening).collect();
+        if has_few_names || first_bytes.len() < LOOKUP_BYTES {
+            let by_first_bytes = by_first_bytes().take_while(|_| is_name_unreliable);
+            return by_name().chain(by_first_bytes).collect();
         }
 
-        let smaller_count = by_name().zip(by_opening()).count();
-        if is_name_unreliable || by_opening().nth(smaller_count).is_none() {
-            by_opening().collect()
+        let smaller_count = by_name().zip(by_first_bytes()).count();
+        if is_name_unreliable || by_first_bytes().nth(smaller_count).is_none() {
+            by_first_bytes().collect()
         } else {
             by_name().collect()
         }
@@ -101,8 +101,8 @@ impl<D: Disk> Tail<D> {
 
     /// Some logs that begin with the same bytes as a file, whatever their names are.
     pub(super) fn logs_that_begin_with(&self, stream: &str, first_bytes: &[u8]) -> Vec<Slot> {
-        let openings = opening_keys(stream, first_bytes, 1);
-        self.logs.with_hashes(&openings).take(FEW_LOGS).collect()
+        let keys = first_bytes_keys(stream, first_bytes, 1);
+        self.logs.with_hashes(&keys).take(FEW_LOGS).collect()
     }
 
     /// The hashed names of the files from which a new file may have been copied. If many files of the stream have such
@@ -158,9 +158,11 @@ impl<D: Disk> Tail<D> {
 }
 
 /// The hashed keys of the logs that begin with at least `length_min` of these bytes.
-fn opening_keys(stream: &str, first_bytes: &[u8], length_min: usize) -> Vec<u64> {
+fn first_bytes_keys(stream: &str, first_bytes: &[u8], length_min: usize) -> Vec<u64> {
     (length_min..=first_bytes.len())
-        .map(|length| Key::Opening(stream, Opening::new(&first_bytes[..length]).hash).hashed())
+        .map(|length| {
+            Key::FirstBytes(stream, LookupHash::new(&first_bytes[..length]).hash).hashed()
+        })
         .collect()
 }
 
@@ -205,7 +207,7 @@ impl<F> Log<F> {
 
         let name = file_name(&generation.path);
         let first_name = self.is_renamed().then(|| unescaped(&generation.name));
-        let is_empty = self.end() == 0 && generation.head.end == 0 && !self.is_unseen();
+        let is_empty = self.end() == 0 && generation.signature.end == 0 && !self.is_unseen();
         let streams = [Some(&**self.stream()), has_lost_file.then_some(LOST_LOGS)];
         for stream in streams.into_iter().flatten() {
             for name in [Some(name), first_name.as_deref()].into_iter().flatten() {
@@ -213,7 +215,7 @@ impl<F> Log<F> {
                 add(Key::Name(stream, name));
             }
             if !is_empty {
-                add(Key::Opening(stream, self.opening.hash));
+                add(Key::FirstBytes(stream, self.lookup_hash.hash));
             }
         }
         if generation.objects == 0 {

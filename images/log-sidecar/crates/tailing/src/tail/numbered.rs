@@ -99,8 +99,8 @@ impl<D: Disk> Tail<D> {
                 let Some(log) = self.logs.get(&slot) else {
                     continue;
                 };
-                let head = log.generation.head;
-                if head.end == 0 || !head.is_in(file).unwrap_or(false) {
+                let signature = log.generation.signature;
+                if signature.end == 0 || !signature.is_in(file).unwrap_or(false) {
                     continue;
                 }
                 if matches!(log.state, State::Followed(_)) {

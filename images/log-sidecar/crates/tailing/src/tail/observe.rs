@@ -5,11 +5,11 @@ use std::time::Duration;
 use timestamps::{MonotonicMs, WallNs};
 
 use super::log::{Followed, Log, Trust};
-use super::opening::{Opening, read_opening};
+use super::lookup_hash::{LookupHash, read_lookup_bytes};
 use crate::disk::chunks::Chunks;
 use crate::disk::{File, Stat, WINDOW_BYTES, Window, has_bytes_at};
+use crate::fingerprint::Fingerprint;
 use crate::generation::{Generation, UNCERTAIN_TIME};
-use crate::prefix::Prefix;
 
 /// A file that was written to without growing counts as rewritten if it stays unchanged for this long. The
 /// delay is needed because an append changes the time first and the length a moment later.
@@ -37,16 +37,16 @@ pub(super) enum Observation {
 
 /// The data that a check has read from a file.
 pub(super) struct Seen {
-    /// The window at the beginning of the file.
-    pub(super) head: Window,
+    /// The window over the first kilobyte of the file.
+    pub(super) signature: Window,
     /// The first bytes of the file.
-    pub(super) opening: Opening,
+    pub(super) lookup_hash: LookupHash,
     /// The window at the end of the file.
     pub(super) edge: Window,
     /// The bytes that are neither saved nor in memory, if there is room for them.
     pub(super) added: Option<Chunks>,
     /// If the saved content was read again: its fingerprint, and the modification time before the read.
-    pub(super) compared: Option<(Prefix, WallNs)>,
+    pub(super) compared: Option<(Fingerprint, WallNs)>,
     /// Whether the file was written to while it was read, so that the time of the last write may be older than
     /// the content.
     pub(super) has_changed: bool,
@@ -90,11 +90,12 @@ impl<F: File> Log<F> {
 
         // The edge is read first and checked last. So it shows if the file is emptied between any two of these reads.
         let edge = file.window(stat.size);
-        let head = file.window(stat.size.min(WINDOW_BYTES));
-        let opening = if self.opening.may_grow(stat.size) {
-            read_opening(file, stat.size).map_or(self.opening, |bytes| Opening::new(&bytes))
+        let signature = file.window(stat.size.min(WINDOW_BYTES));
+        let lookup_hash = if self.lookup_hash.may_grow(stat.size) {
+            read_lookup_bytes(file, stat.size)
+                .map_or(self.lookup_hash, |bytes| LookupHash::new(&bytes))
         } else {
-            self.opening
+            self.lookup_hash
         };
         let mut compared = None;
         if self.is_doubtful(followed, stat) {
@@ -115,7 +116,7 @@ impl<F: File> Log<F> {
             return Observation::WrittenAgain;
         }
 
-        let (Ok(Some(head)), Ok(Some(edge))) = (head, edge) else {
+        let (Ok(Some(signature)), Ok(Some(edge))) = (signature, edge) else {
             return Observation::Unclear;
         };
         if !edge.is_in(file).unwrap_or(false) {
@@ -126,8 +127,8 @@ impl<F: File> Log<F> {
             .stat()
             .is_ok_and(|later_stat| later_stat.modified_at != stat.modified_at);
         Observation::Known(Box::new(Seen {
-            head,
-            opening,
+            signature,
+            lookup_hash,
             edge,
             added,
             compared,
@@ -139,10 +140,10 @@ impl<F: File> Log<F> {
     fn begins_with(&self, file: &F, size: u64) -> bool {
         let log_content = self.content_at(size).filter(|_| size > 0);
         let file_content = file
-            .beginning(size)
+            .fingerprint(size)
             .ok()
             .flatten()
-            .and_then(|beginning| beginning.prefix);
+            .and_then(|result| result.fingerprint);
         log_content
             .zip(file_content)
             .is_some_and(|(log_content, file_content)| log_content.is_same(&file_content))
@@ -151,7 +152,7 @@ impl<F: File> Log<F> {
     /// Fails with the result of this poll unless the file still has the windows and unsaved bytes of the last one.
     fn check_known(&self, followed: &Followed<F>, file: &F) -> Result<(), Observation> {
         let has_window = |window: &Window| window.is_in(file).or(Err(Observation::Unclear));
-        if !has_window(&self.generation.head)? || !has_window(&followed.edge)? {
+        if !has_window(&self.generation.signature)? || !has_window(&followed.edge)? {
             return Err(Observation::Replaced);
         }
         match has_bytes_at(file, self.generation.saved, &self.unsaved_bytes()) {
@@ -203,18 +204,22 @@ impl<F: File> Log<F> {
 
     /// Compares a file with all saved content. Returns its fingerprint and the time of the last write before it was
     /// read, or else the result of this poll.
-    fn compare(&self, followed: &Followed<F>, file: &F) -> Result<(Prefix, WallNs), Observation> {
+    fn compare(
+        &self,
+        followed: &Followed<F>,
+        file: &F,
+    ) -> Result<(Fingerprint, WallNs), Observation> {
         self.check_known(followed, file)?;
         let Generation { content, tail, .. } = &self.generation;
         let content = content.as_ref().ok_or(Observation::Replaced)?;
-        let beginning = file
-            .beginning(content.end)
+        let result = file
+            .fingerprint(content.end)
             .or(Err(Observation::Unclear))?
             .ok_or(Observation::Comparing)?;
         // After a restart, the last bytes of the content are known by the window alone.
         let has_tail = tail.end != content.end || tail.is_in(file).or(Err(Observation::Unclear))?;
-        match beginning.prefix {
-            Some(found) if has_tail && found.is_same(content) => Ok((found, beginning.modified_at)),
+        match result.fingerprint {
+            Some(found) if has_tail && found.is_same(content) => Ok((found, result.modified_at)),
             _ => Err(Observation::Replaced),
         }
     }

@@ -4,7 +4,7 @@
 use timestamps::MonotonicMs;
 
 use crate::disk::chunks::Chunks;
-use crate::prefix::Prefix;
+use crate::fingerprint::Fingerprint;
 
 /// A contiguous range of a log that includes its first unsaved byte.
 #[derive(Debug)]
@@ -12,22 +12,23 @@ pub(super) struct Recent {
     pub(super) bytes: Chunks,
     /// Fingerprint of the content before the range. `None` if an earlier version of log-sidecar saved that
     /// content.
-    before: Option<Prefix>,
+    before: Option<Fingerprint>,
     /// The last time at which some of these bytes were saved.
     pub(super) saved_at: MonotonicMs,
 }
 
 impl Recent {
-    pub(super) fn new(bytes: Chunks, before: Option<Prefix>) -> Self {
+    pub(super) fn new(bytes: Chunks, before: Option<Fingerprint>) -> Self {
         Self {
-            before: before.filter(|prefix| prefix.end == bytes.start && prefix.is_resumed()),
+            before: before
+                .filter(|fingerprint| fingerprint.end == bytes.start && fingerprint.is_resumed()),
             bytes,
             saved_at: MonotonicMs::ZERO,
         }
     }
 
     /// Returns the fingerprint of the log's first `end` bytes, if `end` is within this range.
-    pub(super) fn content_at(&self, end: u64) -> Option<Prefix> {
+    pub(super) fn content_at(&self, end: u64) -> Option<Fingerprint> {
         let is_within = (self.bytes.start..=self.bytes.end).contains(&end);
         let mut content = self.before.clone().filter(|_| is_within)?;
         self.bytes.slices(0, end).for_each(|it| content.update(&it));
@@ -35,10 +36,11 @@ impl Recent {
     }
 
     /// Drops the bytes before `start` and keeps only their fingerprint, which `before` may supply.
-    pub(super) fn forget_before(&mut self, start: u64, before: Option<&Prefix>) {
+    pub(super) fn forget_before(&mut self, start: u64, before: Option<&Fingerprint>) {
         if start >= self.bytes.start {
-            let usable_prefix = before.filter(|prefix| prefix.end == start && prefix.is_resumed());
-            self.before = usable_prefix.cloned().or_else(|| self.content_at(start));
+            let usable =
+                before.filter(|fingerprint| fingerprint.end == start && fingerprint.is_resumed());
+            self.before = usable.cloned().or_else(|| self.content_at(start));
             self.bytes.drop_before(start);
         }
     }
@@ -58,7 +60,7 @@ mod tests {
 
     #[test]
     fn the_fingerprint_is_known_only_for_offsets_in_memory() {
-        let mut recent = Recent::new(chunks(0, b"one\ntwo\n"), Some(Prefix::default()));
+        let mut recent = Recent::new(chunks(0, b"one\ntwo\n"), Some(Fingerprint::default()));
         recent.bytes.append(chunks(8, b"three\n"));
         let whole = recent.content_at(14).unwrap();
         recent.forget_before(4, None);

@@ -96,17 +96,17 @@ impl<D: Disk> Tail<D> {
             return self.save_again(slot, file, now);
         }
 
-        let Ok(Some(beginning)) = file.beginning(followed.stat.size) else {
+        let Ok(Some(result)) = file.fingerprint(followed.stat.size) else {
             return;
         };
-        let is_same = beginning
-            .prefix
+        let is_same = result
+            .fingerprint
             .zip(content.as_ref())
             .is_some_and(|(found, saved)| found.is_same(saved));
         if !is_same {
             return self.save_again(slot, file, now);
         }
-        if beginning.modified_at != followed.stat.modified_at {
+        if result.modified_at != followed.stat.modified_at {
             // The next check will find out what was written since.
             return;
         }

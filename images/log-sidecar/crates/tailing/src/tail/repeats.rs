@@ -38,7 +38,7 @@ struct Hashes {
 impl Repeats {
     pub(super) fn add_saved(&mut self, generation: &Generation) {
         if generation.saved > 0 {
-            self.saved.insert(generation.head.hash);
+            self.saved.insert(generation.signature.hash);
             self.saved.insert(generation.tail.hash);
         }
     }

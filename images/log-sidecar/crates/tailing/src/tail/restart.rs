@@ -76,15 +76,15 @@ impl<D: Disk> Tail<D> {
             Some(intent) => intent.tail,
             None => generation.tail,
         };
-        if (1..generation.head.end).contains(&synced_window.end) {
-            generation.head = synced_window;
+        if (1..generation.signature.end).contains(&synced_window.end) {
+            generation.signature = synced_window;
         }
-        if generation.head.end == 0 && generation.inode.born_at == WallNs::ZERO {
+        if generation.signature.end == 0 && generation.inode.born_at == WallNs::ZERO {
             return None;
         }
         self.disk.recall(Recalled {
             path: &generation.path,
-            head: generation.head,
+            signature: generation.signature,
             tail: generation.tail,
             sent: generation.intent.as_ref().map(|intent| intent.tail),
             seen: generation.seen,

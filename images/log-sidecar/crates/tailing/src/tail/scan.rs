@@ -14,8 +14,8 @@ use super::incidents::Incident;
 use super::indexed::List;
 use super::log::{Event, Followed, Log, State};
 use super::lookup::LOST_LOGS;
+use super::lookup_hash::read_lookup_bytes;
 use super::names::{dir_of, file_name};
-use super::opening::read_opening;
 use super::{Now, Slot, Tail};
 use crate::disk::{Disk, File, Found, Inode, Neighbour, Stat, Window, has_compressed_extension};
 use crate::generation::Cause;
@@ -346,7 +346,7 @@ impl<D: Disk> Tail<D> {
             is_compressed: has_compressed_extension(file_name(path)),
             ..Stat::default()
         };
-        let first_bytes = || read_opening(&self.disk.open(path)?, u64::MAX);
+        let first_bytes = || read_lookup_bytes(&self.disk.open(path)?, u64::MAX);
         self.related_logs(LOST_LOGS, path, &stat, first_bytes)
     }
 
@@ -377,7 +377,7 @@ impl<D: Disk> Tail<D> {
                 continue;
             }
             let mut verdict = log.continues_in(&candidate.path, &candidate.file, &candidate.stat);
-            if verdict == Verdict::Yes && log.is_known_by_head(candidate.stat.size) {
+            if verdict == Verdict::Yes && log.is_known_by_signature(candidate.stat.size) {
                 verdict = self.is_free_copy(slot, &candidate);
             }
             match verdict {
@@ -408,7 +408,7 @@ impl<D: Disk> Tail<D> {
         let Some(stream) = self.logs.get(&slot).map(Log::stream) else {
             return Verdict::No;
         };
-        for other in &self.related_logs(stream, path, stat, || read_opening(file, stat.size)) {
+        for other in &self.related_logs(stream, path, stat, || read_lookup_bytes(file, stat.size)) {
             let Some(log) = self.logs.get(other) else {
                 continue;
             };
@@ -494,10 +494,10 @@ impl<D: Disk> Tail<D> {
         };
         let known_end = stat.size.min(log.generation.saved);
         let content = log.content_at(known_end).or_else(|| {
-            file.beginning(known_end)
+            file.fingerprint(known_end)
                 .ok()
                 .flatten()
-                .and_then(|it| it.prefix)
+                .and_then(|it| it.fingerprint)
         });
         let edge = file
             .window(known_end)
@@ -508,8 +508,8 @@ impl<D: Disk> Tail<D> {
         if known_end < generation.saved {
             generation.content = content;
             generation.tail = edge;
-            if generation.head.end > known_end {
-                generation.head = edge;
+            if generation.signature.end > known_end {
+                generation.signature = edge;
             }
         }
         generation.inode = stat.inode;

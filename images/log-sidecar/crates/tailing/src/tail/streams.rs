@@ -51,8 +51,8 @@ impl<D: Disk> Tail<D> {
     pub(super) fn stream_of_original(&self, found: &Found, file: &D::File) -> Arc<str> {
         for path in archived_paths(&found.path) {
             for log in self.logs_with(&Key::Path(&path)) {
-                let head = log.generation.head;
-                if head.end > 0 && head.is_in(file).unwrap_or(false) {
+                let signature = log.generation.signature;
+                if signature.end > 0 && signature.is_in(file).unwrap_or(false) {
                     return Arc::clone(log.stream());
                 }
             }

@@ -29,7 +29,7 @@ pub(super) struct UnidentifiedFile<F> {
     /// Whether more than its bytes shows that the file is a copy; see `copies`.
     pub(super) is_proven_copy: bool,
     /// The first window of the file at the last check, if no log seemed to have its content; see `erased`.
-    pub(super) unclaimed_head: Option<Window>,
+    pub(super) unclaimed_signature: Option<Window>,
     /// Whether the file is forgotten unless the next search finds it; see `wiped`.
     pub(super) awaits_match: bool,
     /// The size of the random bytes that have replaced a known log; see `wiped`.
@@ -51,7 +51,7 @@ impl<F> UnidentifiedFile<F> {
             polled_at: MonotonicMs::ZERO,
             copy_of: None,
             is_proven_copy: false,
-            unclaimed_head: None,
+            unclaimed_signature: None,
             awaits_match: false,
             wiped_bytes: None,
             reappeared_at: None,

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use super::{Bug, World};
 use crate::disk::{
-    Beginning, Disk, File, Found, Inode, Neighbour, Stat, Window, Writers, beginning_now,
+    Disk, File, FileFingerprint, Found, Inode, Neighbour, Stat, Window, Writers, fingerprint_now,
 };
+use crate::fingerprint::Fingerprint;
 use crate::journal::Medium;
-use crate::prefix::Prefix;
 
 pub(in crate::simulation) struct SimDisk(pub(in crate::simulation) Arc<World>);
 pub(in crate::simulation) struct SimMedium(pub(in crate::simulation) Arc<World>);
@@ -146,7 +146,7 @@ impl File for SimFile {
         Ok(length)
     }
 
-    fn beginning(&self, end: u64) -> io::Result<Option<Beginning>> {
+    fn fingerprint(&self, end: u64) -> io::Result<Option<FileFingerprint>> {
         let mut state = self.world.state();
         if !state.has_compared(self.index, end) {
             return Ok(None);
@@ -156,19 +156,19 @@ impl File for SimFile {
         {
             let end = usize::try_from(end).unwrap();
             let text = &state.files[other].text[..end];
-            let prefix = Prefix::read(text, end as u64)?;
+            let fingerprint = Fingerprint::read(text, end as u64)?;
             let modified_at = state.files[self.index].stat().modified_at;
-            return Ok(Some(Beginning {
-                prefix,
+            return Ok(Some(FileFingerprint {
+                fingerprint,
                 modified_at,
             }));
         }
 
         let was_saving = std::mem::replace(&mut state.is_saving, true);
         drop(state);
-        let beginning = beginning_now(self, end);
+        let result = fingerprint_now(self, end);
         self.world.set_saving(was_saving);
-        beginning.map(Some)
+        result.map(Some)
     }
 
     fn is_on_full_volume(&self) -> bool {

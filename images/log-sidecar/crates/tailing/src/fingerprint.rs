@@ -18,22 +18,22 @@ const INITIAL_STATE: [u8; BLOCK_SIZE] = [0xff; BLOCK_SIZE];
 /// Bytes that are read at a time to compare a file.
 const READ_BYTES: usize = 64 * 1024;
 
-/// State of [`Prefix`] after some whole blocks.
+/// State of [`Fingerprint`] after some whole blocks.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(transparent)]
-pub struct Fingerprint(#[serde(with = "hex")] [u8; BLOCK_SIZE]);
+pub struct HashState(#[serde(with = "hex")] [u8; BLOCK_SIZE]);
 
 /// The fingerprint of the first bytes of a file, as the application wrote them.
 ///
 /// More bytes can be added after a restart. For that, the journal keeps the state after the last whole block. The
-/// few bytes after that block are read from the file again ([`Prefix::resume`]), so no text of a log is written to
+/// few bytes after that block are read from the file again ([`Fingerprint::resume`]), so no text of a log is written to
 /// the journal.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
-pub struct Prefix {
+pub struct Fingerprint {
     /// Number of bytes that the fingerprint covers.
     pub end: u64,
     /// State after the last whole block.
-    pub state: Fingerprint,
+    pub state: HashState,
     /// The bytes after the last whole block. Missing after a restart.
     #[serde(skip)]
     rest: Rest,
@@ -46,25 +46,25 @@ struct Rest {
     length: u8,
 }
 
-// === impl Prefix ===
+// === impl Fingerprint ===
 
-impl Default for Prefix {
-    /// The empty prefix, with which every file begins.
+impl Default for Fingerprint {
+    /// The empty fingerprint, with which every file begins.
     fn default() -> Self {
-        Self::from_journal(0, Fingerprint(INITIAL_STATE))
+        Self::from_journal(0, HashState(INITIAL_STATE))
     }
 }
 
-impl Prefix {
-    /// A prefix that no file has: for content that was saved and is known to be gone.
+impl Fingerprint {
+    /// A fingerprint that no file has: for content that was saved and is known to be gone.
     #[must_use]
     pub(crate) fn unlike_any_file(end: u64) -> Self {
-        Self::from_journal(end, Fingerprint([0; BLOCK_SIZE]))
+        Self::from_journal(end, HashState([0; BLOCK_SIZE]))
     }
 
-    /// Restores the prefix of `end` bytes from the state that the journal keeps: see [`Prefix::state`].
+    /// Restores the fingerprint of `end` bytes from the state that the journal keeps: see [`Fingerprint::state`].
     #[must_use]
-    pub(crate) fn from_journal(end: u64, state: Fingerprint) -> Self {
+    pub(crate) fn from_journal(end: u64, state: HashState) -> Self {
         Self {
             end,
             state,
@@ -77,19 +77,19 @@ impl Prefix {
     /// # Errors
     /// The reader fails.
     pub fn read(mut reader: impl Read, end: u64) -> io::Result<Option<Self>> {
-        let mut prefix = Self::default();
+        let mut fingerprint = Self::default();
         let mut piece = vec![0; READ_BYTES.min(usize::try_from(end).unwrap_or(READ_BYTES))];
-        while prefix.end < end {
-            let remaining = usize::try_from(end - prefix.end).unwrap_or(usize::MAX);
+        while fingerprint.end < end {
+            let remaining = usize::try_from(end - fingerprint.end).unwrap_or(usize::MAX);
             let piece_end = remaining.min(piece.len());
             match reader.read(&mut piece[..piece_end]) {
                 Ok(0) => return Ok(None),
-                Ok(length) => prefix.update(&piece[..length]),
+                Ok(length) => fingerprint.update(&piece[..length]),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(Some(prefix))
+        Ok(Some(fingerprint))
     }
 
     /// Adds the bytes that follow.
@@ -117,18 +117,18 @@ impl Prefix {
         self.end - self.end % BLOCK_SIZE as u64
     }
 
-    /// Supplies the bytes after the last whole block, so that the prefix can be extended.
+    /// Supplies the bytes after the last whole block, so that the fingerprint can be extended.
     pub fn resume(&mut self, rest: &[u8]) {
         self.rest = Rest::of(rest);
     }
 
-    /// Whether the last partial block is known, so that the prefix can be extended.
+    /// Whether the last partial block is known, so that the fingerprint can be extended.
     #[must_use]
     pub(crate) fn is_resumed(&self) -> bool {
         self.resumes_at() + u64::from(self.rest.length) == self.end
     }
 
-    /// Whether both prefixes cover the same bytes. If one was not resumed, the last partial block is not
+    /// Whether both fingerprints cover the same bytes. If one was not resumed, the last partial block is not
     /// compared: at most 15 bytes, which the `Window` before the same offset covers.
     #[must_use]
     pub(crate) fn is_same(&self, other: &Self) -> bool {
@@ -156,9 +156,9 @@ impl Rest {
     }
 }
 
-// === impl Fingerprint ===
+// === impl HashState ===
 
-impl Fingerprint {
+impl HashState {
     /// Adds whole blocks.
     fn add(&mut self, bytes: &[u8]) {
         let (blocks, _) = Block::slice_as_chunks(bytes);
@@ -183,38 +183,38 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_does_not_depend_on_the_size_of_its_pieces() {
+    fn a_fingerprint_does_not_depend_on_the_size_of_its_pieces() {
         let text: Vec<u8> = (0..1000_u32).flat_map(u32::to_be_bytes).collect();
-        let whole = Prefix::read(&text[..], 4000).unwrap().unwrap();
+        let whole = Fingerprint::read(&text[..], 4000).unwrap().unwrap();
         for piece in [1, 7, 15, 16, 17, 64, 1000] {
-            let mut prefix = Prefix::default();
+            let mut fingerprint = Fingerprint::default();
             for bytes in text.chunks(piece) {
-                prefix.update(bytes);
+                fingerprint.update(bytes);
                 // Storing and reading the state has the same effect as a restart.
-                let written = serde_json::to_string(&prefix).unwrap();
-                let mut read: Prefix = serde_json::from_str(&written).unwrap();
+                let written = serde_json::to_string(&fingerprint).unwrap();
+                let mut read: Fingerprint = serde_json::from_str(&written).unwrap();
                 let from = usize::try_from(read.resumes_at()).unwrap();
                 let to = usize::try_from(read.end).unwrap();
                 read.resume(&text[from..to]);
-                prefix = read;
+                fingerprint = read;
             }
-            assert!(prefix.is_same(&whole), "in pieces of {piece}");
+            assert!(fingerprint.is_same(&whole), "in pieces of {piece}");
         }
-        assert_eq!(Prefix::read(&text[..], 4001).unwrap(), None);
+        assert_eq!(Fingerprint::read(&text[..], 4001).unwrap(), None);
     }
 
     #[test]
-    fn a_changed_byte_changes_the_prefix() {
+    fn a_changed_byte_changes_the_fingerprint() {
         for letter in [b'a', 0] {
             let text = [letter; 200];
-            let whole = Prefix::read(&text[..], 200).unwrap().unwrap();
+            let whole = Fingerprint::read(&text[..], 200).unwrap().unwrap();
             for place in 0..200 {
                 let mut other = text;
                 other[place] = b'b';
-                let other = Prefix::read(&other[..], 200).unwrap().unwrap();
+                let other = Fingerprint::read(&other[..], 200).unwrap().unwrap();
                 assert!(!whole.is_same(&other), "byte {place}");
             }
-            let nothing = Prefix::unlike_any_file(200);
+            let nothing = Fingerprint::unlike_any_file(200);
             assert!(!nothing.is_same(&whole) && !whole.is_same(&nothing));
         }
     }
@@ -222,8 +222,8 @@ mod tests {
     /// Versions that hash differently would take each other's logs for new ones.
     #[test]
     fn the_journal_of_each_version_has_the_same_fingerprint() {
-        let prefix = Prefix::read(&b"a line of a log that is saved\n"[..], 30).unwrap();
-        let written = serde_json::to_string(&prefix).unwrap();
+        let fingerprint = Fingerprint::read(&b"a line of a log that is saved\n"[..], 30).unwrap();
+        let written = serde_json::to_string(&fingerprint).unwrap();
         assert_eq!(
             written,
             r#"{"end":30,"state":"7ae0ff554e8ca711236d9b66c2bdd50e"}"#

@@ -1,4 +1,4 @@
-//! The first bytes of a log, by which its copies find it.
+//! A hash of the first bytes of a log, under which its copies look it up.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
@@ -6,16 +6,16 @@ use std::io;
 use crate::disk::File;
 
 /// Logs are found by this many of their first bytes.
-pub(super) const OPENING_BYTES: usize = 64;
+pub(super) const LOOKUP_BYTES: usize = 64;
 
-/// The first bytes of a log, as far as they were read. A short hash is enough, because it only selects candidates.
+/// A hash of the first bytes of a log, as far as they were read. The hash is short, because it only selects candidates.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Opening {
+pub(super) struct LookupHash {
     length: u8,
     pub(super) hash: u32,
 }
 
-impl Opening {
+impl LookupHash {
     pub(super) fn new(bytes: &[u8]) -> Self {
         Self {
             length: bytes.len() as u8,
@@ -25,7 +25,7 @@ impl Opening {
 
     /// Whether a file of this size has more bytes by which its log can be found.
     pub(super) fn may_grow(&self, size: u64) -> bool {
-        usize::from(self.length) < OPENING_BYTES && u64::from(self.length) < size
+        usize::from(self.length) < LOOKUP_BYTES && u64::from(self.length) < size
     }
 
     /// Whether a file with these first bytes begins alike. `None` if too few bytes are known to decide.
@@ -36,8 +36,8 @@ impl Opening {
 }
 
 /// Reads the bytes by which logs are found from a file whose text has this size.
-pub(super) fn read_opening(file: &impl File, size: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; OPENING_BYTES.min(usize::try_from(size).unwrap_or(usize::MAX))];
+pub(super) fn read_lookup_bytes(file: &impl File, size: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; LOOKUP_BYTES.min(usize::try_from(size).unwrap_or(usize::MAX))];
     let length = file.read_at(&mut bytes, 0)?;
     bytes.truncate(length);
     Ok(bytes)
