@@ -68,8 +68,8 @@ const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 /// After a command that is shorter than this, a worker may take items ahead. Beside longer commands, the wait for the
 /// disk does not matter.
 const SHORT_COMMAND: Duration = Duration::from_millis(50);
-/// How many more items than slots a worker has that takes items ahead: one group forms while another one is
-/// written to the disk.
+/// Number of items that a worker may claim beyond its slots. One group of results is then collected while another
+/// one is written to the disk.
 const ITEMS_AHEAD: u64 = 2 * GROUP_SIZE;
 
 /// Called after each attempt.

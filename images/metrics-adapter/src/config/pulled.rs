@@ -149,7 +149,7 @@ impl PulledConfig {
         }
     }
 
-    /// The name with any replica, for messages.
+    /// The input's name for messages, followed by the replica's address if the input has replicas.
     pub(crate) fn title(&self) -> String {
         match self.replica() {
             Some(replica) => format!("{} at {replica}", self.name),

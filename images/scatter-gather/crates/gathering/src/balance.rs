@@ -40,7 +40,8 @@ const NEWEST_WEIGHT: f64 = 0.3;
 const PASSED_OVER_FACTOR: f64 = 0.96;
 /// Weight of the newest call in the share of bad calls of a leaf.
 const NEWEST_CALL_WEIGHT: f64 = 1.0 / 16.0;
-/// The chance that a leaf passes a call on is this multiple of the amount by which its share of bad calls is larger.
+/// Scales the chance that the preferred one of two leaves passes a call on to the other. If its share of bad calls is
+/// higher by 0.1, the chance is 0.1 times this factor.
 const PASS_ON_FACTOR: f64 = 2.0;
 /// Highest chance that a leaf passes a call on. The remaining calls show when the leaf works again.
 const PASS_ON_CHANCE_MAX: f64 = 15.0 / 16.0;

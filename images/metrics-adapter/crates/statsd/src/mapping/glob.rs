@@ -59,8 +59,8 @@ const TYPES: [MetricType; 3] = [MetricType::Counter, MetricType::Gauge, MetricTy
 // === impl Glob ===
 
 impl Glob {
-    /// Reads a pattern: segments of letters, digits, `_` and `-`, of which one may be `*`; they
-    /// start with neither a dash nor, the first one, a digit.
+    /// Parses a pattern of segments that are separated by dots. A segment has letters, digits, `_`, `-` and at most
+    /// one `*`. No segment may start with a dash, and the pattern may not start with a digit.
     pub(super) fn new(pattern: &str) -> Option<Self> {
         if pattern.len() > PATTERN_BYTES_MAX {
             return None;

@@ -20,7 +20,7 @@ pub(crate) struct Link {
     state: ConnectionState,
     /// The core does not use the connection any more. The worker still has to close the socket.
     is_closed: bool,
-    /// Connecting fails if it takes longer than until then.
+    /// The time at which the attempt to connect times out.
     connect_deadline: MonotonicUs,
     /// The error that clients get if connecting times out.
     connect_failure: Failure,

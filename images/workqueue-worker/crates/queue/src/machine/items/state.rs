@@ -87,7 +87,8 @@ impl Transaction<'_> {
         self.leave_groups(stage, &item, |on_dead| !is_dead || on_dead != OnDead::Wait)
     }
 
-    /// Removes an item in any state. No group that waits for it is passed on by that.
+    /// Removes an item in any state. A join or reduce stops waiting for the item, but does not start even if this
+    /// was its last part.
     pub(crate) fn remove(&mut self, id: &ItemId) -> Result<()> {
         let Some(mut item) = self.view().item(id)? else {
             return Ok(());

@@ -55,7 +55,7 @@ impl Call {
         }
     }
 
-    /// Decides what this call asks for an item, in case the queue knows it.
+    /// Decides whether a submitted item that the queue already has must run again, and in which stages.
     pub(crate) fn rerun_for(
         &self,
         transaction: &mut Transaction<'_>,
