@@ -16,7 +16,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use timestamps::{WallMs, WallNs};
 
 use crate::digest::Digest;
-use crate::disk::{Inode, Window};
+use crate::disk::{File, Found, Inode, Window};
 use crate::fingerprint::{Fingerprint, HashState};
 use crate::timeline::{LogName, Timelines};
 
@@ -281,6 +281,50 @@ impl<'de> Deserialize<'de> for GenerationId {
 // === impl Generation ===
 
 impl Generation {
+    /// A generation that begins with the first byte of a file. The caller chooses its round.
+    pub(crate) fn first(found: Found, sequence: u32, day: u32, hour: u8) -> Self {
+        let inode = found.stat.inode;
+        Self {
+            id: GenerationId {
+                file: inode.number,
+                born_at: inode.born_at,
+                round: 0,
+            },
+            sequence,
+            follows: None,
+            replaces: None,
+            name: escaped(
+                found
+                    .path
+                    .file_name()
+                    .unwrap_or_default()
+                    .as_encoded_bytes(),
+            )
+            .into(),
+            stream: found.stream,
+            place: found.dir,
+            inode,
+            path: found.path,
+            day,
+            hour,
+            start: 0,
+            saved: 0,
+            seen: 0,
+            signature: Window::nothing(),
+            tail: Window::nothing(),
+            content: Some(Fingerprint::default()),
+            modified_at: WallNs::ZERO,
+            closed_at: None,
+            objects: 0,
+            stored: 0,
+            chain: Digest::default(),
+            timeline: None,
+            intent: None,
+            gaps: Vec::new(),
+            phase: Phase::Open,
+        }
+    }
+
     /// The directory in the store that has the objects.
     #[must_use]
     pub fn dir(&self) -> String {
@@ -338,6 +382,19 @@ impl Generation {
             gaps: Vec::new(),
             phase: Phase::Open,
             ..self.clone()
+        }
+    }
+
+    /// Rereads the last bytes of the saved content, which the journal does not keep, so that the digest can be
+    /// extended.
+    pub(crate) fn resume_content(&mut self, file: &impl File) {
+        let Some(content) = self.content.as_mut().filter(|it| !it.is_resumed()) else {
+            return;
+        };
+        let length = usize::try_from(content.end - content.resumes_at()).unwrap_or_default();
+        let mut rest = vec![0; length];
+        if file.read_at(&mut rest, content.resumes_at()).ok() == Some(length) {
+            content.resume(&rest);
         }
     }
 

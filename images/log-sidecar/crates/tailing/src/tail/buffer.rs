@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use timestamps::MonotonicMs;
 
-use super::copies::ROTATION_TIMEOUT;
 use super::indexed::List;
+use super::inventory::Inventory;
 use super::log::Log;
-use super::lookup::Key;
+use super::lookup::{Key, View};
 use super::names::{file_name, is_copy_name};
 use super::recent::Recent;
-use super::{Now, Tail};
-use crate::disk::Disk;
+use super::{Now, ROTATION_TIMEOUT};
+use crate::disk::File;
 use crate::disk::chunks::Chunks;
 
 /// Size of the buffer, counted without compression. Half of it is for a minute of lines at 100 KB/s, and the rest for
@@ -23,40 +23,44 @@ pub(super) const SAVED_BYTES_MAX: u64 = BUFFER_BYTES / 4;
 /// Saved bytes are kept for this long.
 pub(super) const SAVED_RETENTION: Duration = Duration::from_mins(1);
 
-impl<D: Disk> Tail<D> {
+impl<F: File> Inventory<F> {
     /// Makes the logs due whose lines are not in the buffer, and the largest ones while the buffer is half full.
     pub(super) fn request_early_uploads(&mut self, now: Now) {
-        self.update_lists(now);
-        let mut unsaved_bytes = self.logs.sum(List::Unsaved);
-        for (bytes, slot) in self.logs.descending(List::Unsaved) {
-            let Some(log) = self.logs.get(&slot) else {
+        let known = self.view(now);
+        let mut unsaved_bytes = known.logs.sum(List::Unsaved);
+        let mut changes = Vec::new();
+        for (bytes, slot) in known.logs.descending(List::Unsaved) {
+            let Some(log) = known.logs.get(&slot) else {
                 continue;
             };
             let needs_room = unsaved_bytes > BUFFER_BYTES / 2 || log.buffered_end() < log.end();
             let is_early = needs_room
-                && self.policy.uploads_early
+                && known.schedule.policy.uploads_early
                 && !log.is_uploading()
-                && !self.is_being_copied(log, now);
-            if is_early != log.upload.is_early
-                && let Some(log) = self.logs.get_mut(&slot)
-            {
-                log.upload.is_early = is_early;
+                && !is_being_copied(log, &known, now);
+            if is_early != log.upload.is_early {
+                changes.push((slot, is_early));
             }
             unsaved_bytes -= bytes;
         }
+        for (slot, is_early) in changes {
+            if let Some(log) = self.logs.get_mut(&slot) {
+                log.upload.is_early = is_early;
+            }
+        }
     }
+}
 
-    /// Whether rotation seems to be copying a log. A copy that lacks saved lines is hard to recognise.
-    fn is_being_copied(&self, log: &Log<D::File>, now: Now) -> bool {
-        let name = file_name(&log.generation.path);
-        let key = Key::Unsaved(&log.generation.stream);
-        !self.lacks_descriptors
-            && self.unidentified_with(&key).any(|copy| {
-                let is_fresh =
-                    !copy.stat.is_compressed && now.monotonic < copy.since + ROTATION_TIMEOUT;
-                is_fresh && is_copy_name(name, file_name(&copy.found.path), false)
-            })
-    }
+/// Whether rotation seems to be copying a log. A copy that lacks saved lines is hard to recognise.
+fn is_being_copied<F>(log: &Log<F>, known: &View<'_, F>, now: Now) -> bool {
+    let name = file_name(&log.generation.path);
+    let key = Key::Unsaved(&log.generation.stream);
+    !known.schedule.lacks_descriptors
+        && known.unidentified_with(&key).any(|copy| {
+            let is_fresh =
+                !copy.stat.is_compressed && now.monotonic < copy.since + ROTATION_TIMEOUT;
+            is_fresh && is_copy_name(name, file_name(&copy.found.path), false)
+        })
 }
 
 impl<F> Log<F> {

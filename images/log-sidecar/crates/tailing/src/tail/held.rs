@@ -16,11 +16,11 @@ pub struct HeldFile<F> {
 impl<D: Disk> Tail<D> {
     /// The files that would be saved from their first byte, unless recovery finds them in the store.
     pub fn held_files(&mut self, now: Now) -> Vec<HeldFile<D::File>> {
-        if !self.scans.has_finished_one() {
+        if !self.known.schedule().has_scanned {
             self.scan(now);
         }
         let held = |slot| {
-            let log = self.logs.get(&slot)?;
+            let log = self.known.logs.get(&slot)?;
             let followed = log.state.followed()?;
             let generation = &log.generation;
             let found = Found {
@@ -35,7 +35,8 @@ impl<D: Disk> Tail<D> {
                 slot,
             })
         };
-        self.logs
+        self.known
+            .logs
             .select(|_, log| !log.generation.is_begun() && log.end() > 0)
             .into_iter()
             .filter_map(held)
@@ -47,7 +48,7 @@ impl<D: Disk> Tail<D> {
         let mut has_moved = false;
         for HeldFile { found, slot, .. } in held {
             self.poll_file(slot, now);
-            has_moved |= self.logs.get(&slot).is_none_or(|log| {
+            has_moved |= self.known.logs.get(&slot).is_none_or(|log| {
                 matches!(log.state, State::Replaced(_)) || log.generation.inode != found.stat.inode
             });
         }

@@ -1,11 +1,11 @@
 //! Skips the files that are older than `ignore-older`.
 //!
 //! Only files that would begin a new log are skipped. A known log is saved to its end, even from an old archive. A
-//! skipped file belongs to no log, so it is never deleted.
+//! skipped file belongs to no log, so it is never deleted. If it is written again, it is saved from its first byte.
 
 use timestamps::WallMs;
 
-use super::unidentified::UnidentifiedFile;
+use super::incidents::Incidents;
 use super::{LOG_TARGET, Now, Policy, Tail};
 use crate::disk::{Disk, Found, Stat};
 
@@ -27,18 +27,12 @@ impl Policy {
     }
 }
 
+/// Whether `ignore-older` applies to a file. A file that may be partly saved is completed, however old it is.
+pub(super) fn is_too_old(stat: &Stat, policy: &Policy, incidents: &Incidents, now: WallMs) -> bool {
+    policy.is_old(stat, now) && !incidents.is_unverified(stat.inode, 0)
+}
+
 impl<D: Disk> Tail<D> {
-    pub(super) fn is_old(&self, stat: &Stat, now: WallMs) -> bool {
-        let may_be_partly_saved = self.incidents.is_unverified(stat.inode, 0);
-        self.policy.is_old(stat, now) && !may_be_partly_saved
-    }
-
-    /// Whether a file was old when it was found. The time that it has waited for its identification does not count.
-    pub(super) fn was_found_old(&self, file: &UnidentifiedFile<D::File>, now: Now) -> bool {
-        let waited = now.monotonic.since(file.found_at);
-        self.is_old(&file.stat, now.wall - waited)
-    }
-
     /// Skips the old files that a search has found, but first identifies those that may have the rest of a log.
     pub(super) fn ignore(&mut self, old_files: Vec<Found>, now: Now) {
         let earlier = std::mem::take(&mut self.ignored);
@@ -46,6 +40,7 @@ impl<D: Disk> Tail<D> {
             return;
         }
         let first_birth = self
+            .known
             .logs
             .values()
             .filter(|log| log.state.is_searched())
@@ -62,7 +57,7 @@ impl<D: Disk> Tail<D> {
                 self.add_unidentified(found, None, now);
                 continue;
             }
-            if state.is_none() && self.scans.has_finished_one() {
+            if state.is_none() && self.known.schedule().has_scanned {
                 // A new file that was never opened would count as missed when it is deleted.
                 drop(self.disk.open(&found.path));
             }

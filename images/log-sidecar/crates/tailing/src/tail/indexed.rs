@@ -1,6 +1,7 @@
 //! A map whose items are also indexed in sorted lists, so that no query has to visit all items.
 //!
-//! The map notes which items were borrowed for a change. `lists` indexes them again before the next query.
+//! Invariant: a list is never read while it is stale. The map notes which items were borrowed for a change, and the only
+//! way to the lists, [`Indexed::lists`], first indexes these items again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,6 +59,9 @@ pub(super) struct Indexed<K, V> {
     sums: [u64; LISTS],
 }
 
+/// The lists of a map, which are current and cannot change for as long as this value exists.
+pub(super) struct Lists<'m, K, V>(&'m Indexed<K, V>);
+
 struct Item<V> {
     value: V,
     entries: Box<[StoredEntry]>,
@@ -77,6 +81,8 @@ fn count_visit() {
     #[cfg(test)]
     VISITS.set(VISITS.get() + 1);
 }
+
+// === impl Indexed ===
 
 impl<K: Copy + Default + Ord, V> Indexed<K, V> {
     pub(super) fn new() -> Self {
@@ -117,6 +123,11 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
         self.items.remove(key).map(|item| item.value)
     }
 
+    /// Removes an item if a condition holds for it, and returns whether it did.
+    pub(super) fn remove_if(&mut self, key: &K, condition: impl FnOnce(&V) -> bool) -> bool {
+        self.get(key).is_some_and(condition) && self.remove(key).is_some()
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.items
             .iter()
@@ -148,16 +159,34 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
         self.changed = self.items.keys().copied().collect();
     }
 
+    /// Brings the lists up to date, which takes time only for the items that have changed or whose entries have expired.
+    pub(super) fn lists(
+        &mut self,
+        now: MonotonicMs,
+        mut add_entries: impl FnMut(&V, &mut Vec<Entry>),
+    ) -> Lists<'_, K, V> {
+        let mut entries = Vec::new();
+        while let Some(key) = self.next_outdated(now) {
+            entries.clear();
+            entries.reserve(LISTS);
+            if let Some(value) = self.get(&key) {
+                add_entries(value, &mut entries);
+            }
+            self.enter(key, &entries);
+        }
+        Lists(self)
+    }
+
     /// Returns an item that must be indexed again, because it has changed or its entries have expired.
-    pub(super) fn next_outdated(&mut self, now: MonotonicMs) -> Option<K> {
+    fn next_outdated(&mut self, now: MonotonicMs) -> Option<K> {
         self.changed.pop_first().or_else(|| {
-            let (ticks, key) = self.first(List::Outdated)?;
+            let (ticks, key) = *self.lists[List::Outdated as usize].first()?;
             (MonotonicMs::new(ticks) <= now).then_some(key)
         })
     }
 
     /// Replaces the entries of an item.
-    pub(super) fn enter(&mut self, key: K, entries: &[Entry]) {
+    fn enter(&mut self, key: K, entries: &[Entry]) {
         let Some(item) = self.items.get_mut(&key) else {
             return;
         };
@@ -177,10 +206,17 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
         }
         item.entries = entries;
     }
+}
+
+// === impl Lists ===
+
+impl<K: Copy + Default + Ord, V> Lists<'_, K, V> {
+    pub(super) fn get(&self, key: &K) -> Option<&V> {
+        self.0.get(key)
+    }
 
     fn list(&self, list: List) -> &BTreeSet<(u64, K)> {
-        debug_assert!(self.changed.is_empty(), "the lists are outdated");
-        &self.lists[list as usize]
+        &self.0.lists[list as usize]
     }
 
     pub(super) fn count(&self, list: List) -> usize {
@@ -188,8 +224,7 @@ impl<K: Copy + Default + Ord, V> Indexed<K, V> {
     }
 
     pub(super) fn sum(&self, list: List) -> u64 {
-        debug_assert!(self.changed.is_empty(), "the lists are outdated");
-        self.sums[list as usize]
+        self.0.sums[list as usize]
     }
 
     /// The entry with the lowest number, and among these with the lowest key.

@@ -1,69 +1,23 @@
-//! Assigns each log and each unidentified file to the sorted lists, and reads the totals from these lists.
+//! Says which entries a log or an unidentified file has in the sorted lists, and adds them up.
+
+use std::time::Duration;
 
 use timestamps::MonotonicMs;
 
 use super::indexed::{Entry, List};
 use super::log::Log;
+use super::lookup::View;
+use super::schedule::Schedule;
 use super::tickets::Ticket;
 use super::unidentified::UnidentifiedFile;
-use super::{Lag, Now, Tail, next_poll};
-use crate::disk::Disk;
+use super::{Lag, Now, QUIET_AFTER};
+use crate::disk::File;
 
-impl<D: Disk> Tail<D> {
-    /// Returns how far the uploads are behind the log files.
-    #[must_use]
-    pub fn lag(&mut self, now: Now) -> Lag {
-        self.update_lists(now);
-        let logs = &self.logs;
-        let oldest = logs.earliest(List::Waiting).unwrap_or(now.monotonic);
-        let waiting_new_files = self.unidentified_files.count(List::AwaitsDescriptor);
-        Lag {
-            files: self.owners.file_count() + waiting_new_files,
-            ignored_files: self.ignored.len(),
-            waiting_files: logs.count(List::AwaitsDescriptor) + waiting_new_files,
-            unsaved_bytes: logs.sum(List::Unsaved) + self.unidentified_files.sum(List::Unsaved),
-            unfinished_bytes: logs.sum(List::Unfinished),
-            overdue: now.monotonic.since(oldest + self.policy.age),
-            deleted_bytes: logs.sum(List::Deleted),
-            pinned_bytes: logs.sum(List::Pinned),
-            held_bytes: logs.sum(List::Held),
-            unrecorded_losses: logs.count(List::UnrecordedLoss) as u64,
-            grown_at: self.grown_at,
-            is_search_incomplete: self.scans.is_incomplete(),
-            draining: self.draining.is_some(),
-        }
-    }
+/// Time between two checks of a file that does not change. A line is in the buffer before it is 5 seconds old.
+const QUIET_POLL_INTERVAL: Duration = Duration::from_secs(3);
 
-    /// Brings the lists up to date. That takes time only for the logs and files that have changed.
-    pub(super) fn update_lists(&mut self, now: Now) {
-        let mut entries = Vec::new();
-        while let Some(slot) = self.logs.next_outdated(now.monotonic) {
-            entries.clear();
-            if let Some(log) = self.logs.get(&slot) {
-                self.grown_at = self.grown_at.max(log.grown_at);
-                self.add_log_entries(log, now, &mut entries);
-                log.add_keys(&mut self.name_lengths, &mut entries);
-            }
-            self.logs.enter(slot, &entries);
-        }
-
-        while let Some(inode) = self.unidentified_files.next_outdated(now.monotonic) {
-            entries.clear();
-            if let Some(unidentified) = self.unidentified_files.get(&inode) {
-                self.add_file_entries(unidentified, now, &mut entries);
-                unidentified.add_keys(&mut self.name_lengths, &mut entries);
-            }
-            self.unidentified_files.enter(inode, &entries);
-        }
-    }
-
-    /// Notes that a setting has changed on which the entries of all logs and files depend.
-    pub(super) fn outdate_lists(&mut self) {
-        self.logs.outdate_all();
-        self.unidentified_files.outdate_all();
-    }
-
-    fn add_log_entries(&self, log: &Log<D::File>, now: Now, entries: &mut Vec<Entry>) {
+impl Schedule {
+    pub(super) fn add_log_entries(&self, log: &Log<impl File>, now: Now, entries: &mut Vec<Entry>) {
         let unsaved = log.unsaved();
         // An incomplete line is not overdue while its end has not been written.
         let has_lines = unsaved > 0 && !log.has_only_unfinished();
@@ -112,9 +66,9 @@ impl<D: Disk> Tail<D> {
         entries.extend(numbers.into_iter().filter_map(present));
     }
 
-    fn add_file_entries(
+    pub(super) fn add_file_entries(
         &self,
-        unidentified: &UnidentifiedFile<D::File>,
+        unidentified: &UnidentifiedFile<impl File>,
         now: Now,
         entries: &mut Vec<Entry>,
     ) {
@@ -133,40 +87,38 @@ impl<D: Disk> Tail<D> {
         }
         entries.extend(unidentified.closing_rank().map(|rank| (List::Open, rank)));
     }
+}
 
-    /// Panics if the lists lack an upload that has become due, or have one that is not due.
-    #[cfg(test)]
-    pub(crate) fn assert_lists_are_right(&mut self, now: Now) {
-        self.update_lists(now);
-        let due_slots = self.logs.select(|_, log| self.urgency(log, now).is_some());
-        assert_eq!(self.logs.all(List::Upload), due_slots);
+impl<F> View<'_, F> {
+    /// The fields of [`Lag`] that the lists know.
+    pub(super) fn lag(&self, now: Now) -> Lag {
+        let Self {
+            logs, unidentified, ..
+        } = self;
+        let oldest = logs.earliest(List::Waiting).unwrap_or(now.monotonic);
+        let waiting_new_files = unidentified.count(List::AwaitsDescriptor);
+        Lag {
+            files: self.owners.file_count() + waiting_new_files,
+            waiting_files: logs.count(List::AwaitsDescriptor) + waiting_new_files,
+            unsaved_bytes: logs.sum(List::Unsaved) + unidentified.sum(List::Unsaved),
+            unfinished_bytes: logs.sum(List::Unfinished),
+            overdue: now.monotonic.since(oldest + self.schedule.policy.age),
+            deleted_bytes: logs.sum(List::Deleted),
+            pinned_bytes: logs.sum(List::Pinned),
+            held_bytes: logs.sum(List::Held),
+            unrecorded_losses: logs.count(List::UnrecordedLoss) as u64,
+            draining: self.schedule.draining.is_some(),
+            grown_at: self.grown_at,
+            ..Lag::default()
+        }
     }
+}
 
-    /// A line for each log and each unidentified file that is waited for.
-    #[cfg(test)]
-    pub(crate) fn describe_unsaved(&self) -> String {
-        let mut lines = Vec::new();
-        for log in self.logs.values() {
-            let open = log.closing_rank();
-            let path = log.generation.path.display();
-            let dir = log.generation.dir();
-            let unsaved = log.unsaved();
-            if unsaved > 0 || log.is_unseen() || open.is_some() {
-                lines.push(format!(
-                    "{path} ({dir}): {unsaved} bytes, closing rank {open:?}"
-                ));
-            }
-        }
-        for file in self.unidentified_files.values() {
-            lines.push(format!(
-                "{} (unidentified): {} bytes, closing rank {:?}, copy of {:?}, {:?}",
-                file.found.path.display(),
-                file.unsaved(),
-                file.closing_rank(),
-                file.copy_of,
-                file.stat
-            ));
-        }
-        lines.join("\n")
+/// Returns when to check a file that last changed at `since`.
+fn next_poll(since: MonotonicMs, polled_at: MonotonicMs, now: Now) -> MonotonicMs {
+    if now.monotonic < since + QUIET_AFTER {
+        MonotonicMs::ZERO
+    } else {
+        polled_at + QUIET_POLL_INTERVAL
     }
 }

@@ -2,21 +2,23 @@
 //!
 //! Logs are found by their names and by their first bytes. Either may be the same for thousands of logs, as with an
 //! `app.log` in each directory or with a banner, so the lookup takes whichever gives fewer logs. The result may have
-//! too many logs: `identity` decides.
+//! too many logs: `identify` decides.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use timestamps::WallNs;
+use timestamps::{MonotonicMs, WallNs};
 
-use super::indexed::{Entry, List};
+use super::Slot;
+use super::indexed::{Entry, List, Lists};
 use super::log::{Log, State};
 use super::lookup_hash::{LOOKUP_BYTES, LookupHash, hashed};
 use super::names::{archived_paths, dir_of, file_name, unnumbered_paths};
+use super::owners::Owners;
+use super::schedule::Schedule;
 use super::unidentified::UnidentifiedFile;
-use super::{Slot, Tail};
-use crate::disk::{Disk, Found, Stat};
+use crate::disk::{Found, Inode, Stat};
 use crate::generation::{Generation, unescaped};
 
 /// Comparing a file with this many logs is quicker than reading its first bytes for a second lookup.
@@ -48,9 +50,21 @@ pub(super) enum Key<'k> {
     CopyOf(Slot),
 }
 
-// === impl Tail ===
+/// A read-only view of all logs and unidentified files, with current lists.
+pub(super) struct View<'i, F> {
+    pub(super) logs: Lists<'i, Slot, Log<F>>,
+    pub(super) unidentified: Lists<'i, Inode, UnidentifiedFile<F>>,
+    pub(super) owners: &'i Owners,
+    pub(super) schedule: &'i Schedule,
+    /// The lengths of all file names that logs and unidentified files have had.
+    pub(super) name_lengths: &'i BTreeSet<usize>,
+    /// The last time at which any file was seen to have grown.
+    pub(super) grown_at: MonotonicMs,
+}
 
-impl<D: Disk> Tail<D> {
+// === impl View ===
+
+impl<F> View<'_, F> {
     /// The slots of the logs of a stream that a file may continue or copy, in ascending order. `first_bytes` returns
     /// the first bytes of the file.
     pub(super) fn related_logs(
@@ -111,7 +125,7 @@ impl<D: Disk> Tail<D> {
         let name = file_name(&copy.path);
         let names = self.original_names(&copy.stream, name);
         let has_few_logs = self.logs.with_hashes(&names).nth(FEW_LOGS).is_none();
-        let files = &self.unidentified_files;
+        let files = &self.unidentified;
         if has_few_logs && files.with_hashes(&names).nth(FEW_LOGS).is_none() {
             return names;
         }
@@ -139,8 +153,23 @@ impl<D: Disk> Tail<D> {
         hashes
     }
 
+    /// Returns a round number above those of all known logs in the same file and stream.
+    pub(super) fn next_round(&self, new: &Generation) -> u32 {
+        self.logs_with(&Key::first_file(new))
+            .map(|log| log.generation.id.round + 1)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// The unidentified files that are recorded as copies of a log, and rarely others.
+    pub(super) fn copies_of(&self, slot: Slot) -> Vec<Inode> {
+        self.unidentified
+            .with_hash(Key::CopyOf(slot).hashed())
+            .collect()
+    }
+
     /// The logs that have a key, and rarely others.
-    pub(super) fn logs_with(&self, key: &Key<'_>) -> impl Iterator<Item = &Log<D::File>> {
+    pub(super) fn logs_with(&self, key: &Key<'_>) -> impl Iterator<Item = &Log<F>> {
         self.logs
             .with_hash(key.hashed())
             .filter_map(|slot| self.logs.get(&slot))
@@ -150,10 +179,10 @@ impl<D: Disk> Tail<D> {
     pub(super) fn unidentified_with(
         &self,
         key: &Key<'_>,
-    ) -> impl Iterator<Item = &UnidentifiedFile<D::File>> {
-        self.unidentified_files
+    ) -> impl Iterator<Item = &UnidentifiedFile<F>> {
+        self.unidentified
             .with_hash(key.hashed())
-            .filter_map(|inode| self.unidentified_files.get(&inode))
+            .filter_map(|inode| self.unidentified.get(&inode))
     }
 }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use jiff::civil::Date;
 use memchr::memrchr;
 
-use crate::disk::has_compressed_extension;
+use crate::disk::{Found, has_compressed_extension};
 
 /// A number of at least this many digits in a name is a date or an id, and does not count rotations.
 const DATE_DIGITS: usize = 8;
@@ -183,6 +183,18 @@ pub(super) fn letters(name: &[u8]) -> Vec<u8> {
         .collect()
 }
 
+/// Whether `archive` has the name and the time that compressing `original` would give it.
+pub(super) fn may_be_archive_of(original: &Found, archive: &Found) -> bool {
+    let name = file_name(&archive.path);
+    // After `copytruncate`, logrotate gives the archive the time of the log, which is older than the copy.
+    let is_made_later = archive.path.with_extension("") == original.path
+        && archive.stat.changed_at >= original.stat.modified_at;
+    (is_made_later || archive.stat.modified_at >= original.stat.modified_at)
+        && archive.path.parent() == original.path.parent()
+        && has_compressed_extension(name)
+        && is_rotated_name(file_name(&original.path), name)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -261,4 +273,31 @@ mod tests {
         assert!(is_copy_name(b"@4000000069f0.u", b"@4000000069f0.s", true));
         assert!(!is_copy_name(b"report-1.gz", b"report-2.gz", true));
     }
+}
+
+#[test]
+fn an_archive_may_have_an_older_time_than_its_original_if_it_was_made_later() {
+    use crate::disk::Stat;
+    use timestamps::WallNs;
+
+    let found = |path: &str, modified_at, changed_at| Found {
+        path: path.into(),
+        stat: Stat {
+            modified_at: WallNs::new(modified_at),
+            changed_at: WallNs::new(changed_at),
+            ..Stat::default()
+        },
+        stream: "web".into(),
+        dir: "web".into(),
+    };
+    let copy = found("/logs/a.log.1", 20, 20);
+    assert!(may_be_archive_of(&copy, &found("/logs/a.log.1.gz", 10, 30)));
+    assert!(!may_be_archive_of(
+        &copy,
+        &found("/logs/a.log.1.gz", 10, 15)
+    ));
+    assert!(!may_be_archive_of(
+        &copy,
+        &found("/logs/a.log.2.gz", 10, 30)
+    ));
 }

@@ -14,7 +14,7 @@ pub(super) struct Neighbours {
 }
 
 impl Neighbours {
-    /// The path of the file near `path` that had the number of `inode` when its directory was listed.
+    /// The path to which rotation has moved the file that was at `path`.
     pub(super) fn find(&mut self, disk: &impl Disk, path: &Path, inode: Inode) -> Option<PathBuf> {
         let paths = self.by_dir.entry(dir_of(path)).or_insert_with(|| {
             disk.neighbours(path)
@@ -22,10 +22,16 @@ impl Neighbours {
                 .map(|neighbour| (neighbour.number, neighbour.path))
                 .collect()
         });
-        paths.get(&inode.number).cloned()
+        let new_path = paths.get(&inode.number)?;
+        is_at(disk, new_path, inode).then(|| new_path.clone())
     }
 
     pub(super) fn forget(&mut self) {
         self.by_dir.clear();
     }
+}
+
+/// Whether the file at `path` has this inode.
+pub(super) fn is_at(disk: &impl Disk, path: &Path, inode: Inode) -> bool {
+    disk.stat(path).is_ok_and(|stat| stat.inode == inode)
 }

@@ -6,20 +6,39 @@
 
 use std::path::Path;
 
+use super::inventory::Inventory;
 use super::log::{Log, State};
+use super::lookup::View;
 use super::names::{file_name, is_copy_name};
 use super::unidentified::UnidentifiedFile;
-use super::{Now, Slot, Tail};
-use crate::disk::{Disk, File, Found, Stat, has_compressed_extension};
+use super::{Now, Slot};
+use crate::disk::{Disk, File, Found, Inode, Stat, has_compressed_extension};
 
-impl<D: Disk> Tail<D> {
+impl<F: File> Inventory<F> {
     /// Returns the number for a file that would get `sequence`. If the file may be the copy of one that has a lower
     /// number and later lines, both exchange their numbers.
-    pub(super) fn order_before_original(&mut self, copy: &Found, sequence: u32, now: Now) -> u32 {
-        self.update_lists(now);
-        let names = self.names_of_originals(copy);
-        self.exchange_with_log(copy, sequence, &names)
-            .or_else(|| self.exchange_with_unidentified(copy, sequence, &names))
+    pub(super) fn order_before_original(
+        &mut self,
+        disk: &impl Disk<File = F>,
+        copy: &Found,
+        sequence: u32,
+        now: Now,
+    ) -> u32 {
+        let known = self.view(now);
+        let names = known.names_of_originals(copy);
+        if let Some(slot) = later_log(&known, copy, sequence, &names) {
+            let log = self.logs.get_mut(&slot);
+            let earlier = log.map(|log| std::mem::replace(&mut log.generation.sequence, sequence));
+            self.write(slot);
+            return earlier.unwrap_or(sequence);
+        }
+        later_file(&known, disk, copy, sequence, &names)
+            .and_then(|inode| {
+                self.unidentified
+                    .get_mut(&inode)?
+                    .sequence
+                    .replace(sequence)
+            })
             .unwrap_or(sequence)
     }
 
@@ -33,63 +52,57 @@ impl<D: Disk> Tail<D> {
                 followed.has_vague_time || !followed.stat.is_as_written(searched_stat);
         }
     }
+}
 
-    fn exchange_with_log(&mut self, copy: &Found, sequence: u32, names: &[u64]) -> Option<u32> {
-        let is_original = |log: &Log<D::File>| {
-            let State::Followed(followed) = &log.state else {
-                return false;
-            };
-            let generation = &log.generation;
-            // The number is a part of each object, so it cannot change after the first upload has begun.
-            let is_unsent = generation.objects == 0 && !log.is_busy();
-            // A file that changed while it was read may have later lines than its modification time suggests.
-            let may_be_later =
-                followed.has_vague_time || has_later_lines(&generation.path, &followed.stat, copy);
-            generation.stream == copy.stream
-                && generation.sequence < sequence
-                && is_unsent
-                && may_be_later
-                && is_copy_name(file_name(&generation.path), file_name(&copy.path), false)
+/// The log whose lines may be later than those of its copy, although its number is lower.
+fn later_log<F>(known: &View<'_, F>, copy: &Found, sequence: u32, names: &[u64]) -> Option<Slot> {
+    let is_original = |log: &Log<F>| {
+        let State::Followed(followed) = &log.state else {
+            return false;
         };
-        let slot = self
-            .logs
-            .with_hashes(names)
-            .filter(|slot| self.logs.get(slot).is_some_and(is_original))
-            .min()?;
+        let generation = &log.generation;
+        // The number is a part of each object, so it cannot change after the first upload has begun.
+        let is_unsent = generation.objects == 0 && !log.is_busy();
+        // A file that changed while it was read may have later lines than its modification time suggests.
+        let may_be_later =
+            followed.has_vague_time || has_later_lines(&generation.path, &followed.stat, copy);
+        generation.stream == copy.stream
+            && generation.sequence < sequence
+            && is_unsent
+            && may_be_later
+            && is_copy_name(file_name(&generation.path), file_name(&copy.path), false)
+    };
+    let logs = &known.logs;
+    logs.with_hashes(names)
+        .filter(|slot| logs.get(slot).is_some_and(is_original))
+        .min()
+}
 
-        let log = self.logs.get_mut(&slot)?;
-        let earlier = std::mem::replace(&mut log.generation.sequence, sequence);
-        self.write(slot);
-        Some(earlier)
-    }
-
-    fn exchange_with_unidentified(
-        &mut self,
-        copy: &Found,
-        sequence: u32,
-        names: &[u64],
-    ) -> Option<u32> {
-        let is_original = |unidentified: &UnidentifiedFile<D::File>| {
-            let found = &unidentified.found;
-            let stat = || match &unidentified.file {
-                Some(file) => file.stat(),
-                None => self.disk.stat(&found.path),
-            };
-            found.stream == copy.stream
-                && unidentified.sequence.is_some_and(|own| own < sequence)
-                && !found.stat.is_compressed
-                && is_copy_name(file_name(&found.path), file_name(&copy.path), false)
-                && stat().is_ok_and(|stat| has_later_lines(&found.path, &stat, copy))
+/// Like [`later_log`], for an original that is still unidentified.
+fn later_file<D: Disk>(
+    known: &View<'_, D::File>,
+    disk: &D,
+    copy: &Found,
+    sequence: u32,
+    names: &[u64],
+) -> Option<Inode> {
+    let is_original = |unidentified: &UnidentifiedFile<D::File>| {
+        let found = &unidentified.found;
+        let stat = || match &unidentified.file {
+            Some(file) => file.stat(),
+            None => disk.stat(&found.path),
         };
-        let files = &self.unidentified_files;
-        let inode = files
-            .with_hashes(names)
-            .filter(|inode| files.get(inode).is_some_and(is_original))
-            .min()?;
-
-        let original = self.unidentified_files.get_mut(&inode)?;
-        original.sequence.replace(sequence)
-    }
+        found.stream == copy.stream
+            && unidentified.sequence.is_some_and(|own| own < sequence)
+            && !found.stat.is_compressed
+            && is_copy_name(file_name(&found.path), file_name(&copy.path), false)
+            && stat().is_ok_and(|stat| has_later_lines(&found.path, &stat, copy))
+    };
+    let files = &known.unidentified;
+    files
+        .with_hashes(names)
+        .filter(|inode| files.get(inode).is_some_and(is_original))
+        .min()
 }
 
 /// Whether the lines of a file are not older than those of the copy. The time of an empty file is unreliable: Linux

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use timestamps::WallNs;
 
+use super::inventory::Inventory;
 use super::log::{Ended, Log, State};
 use super::sequences::Sequences;
 use super::{Now, Slot, Tail};
-use crate::disk::{Disk, Inode, Recalled};
+use crate::disk::{Disk, File, Inode, Recalled};
 use crate::generation::{Cause, Generation, GenerationId, Phase};
 use crate::journal::{Entry, JournalState};
 
@@ -43,7 +44,9 @@ impl<D: Disk> Tail<D> {
             let ids = [Some(key(&generation)), new_id];
             let is_in = |set: &BTreeSet<Key>| ids.iter().flatten().any(|id| set.contains(id));
             if is_in(&replaced_ids) {
-                self.journal.write(&Entry::Forgotten(generation.dir()));
+                self.known
+                    .journal
+                    .write(&Entry::Forgotten(generation.dir()));
                 continue;
             }
             // A later log in the same file is the record of a truncation.
@@ -61,7 +64,7 @@ impl<D: Disk> Tail<D> {
                 continue;
             };
             if is_in(&succeeded_ids)
-                && let Some(log) = self.logs.get_mut(&slot)
+                && let Some(log) = self.known.logs.get_mut(&slot)
             {
                 log.state = State::Succeeded;
             }
@@ -105,8 +108,8 @@ impl<D: Disk> Tail<D> {
         });
         let destination = self.destination(&generation);
         self.repeats.add_saved(&generation);
-        let slot = self.add(generation, missing, now);
-        if let Some(log) = self.logs.get_mut(&slot) {
+        let slot = self.known.add(generation, missing, now);
+        if let Some(log) = self.known.logs.get_mut(&slot) {
             log.due_since = due_since;
         }
         if let Some(destination) = destination {
@@ -116,7 +119,7 @@ impl<D: Disk> Tail<D> {
         // Without a time of birth, another file may have reused the inode number, so only the content can
         // identify the file.
         if inode.born_at > WallNs::ZERO {
-            self.owners.claim(inode, slot);
+            self.known.owners.claim(inode, slot);
         }
         Some(slot)
     }
@@ -129,7 +132,7 @@ impl<D: Disk> Tail<D> {
 
         // A log that has a successor in the journal has ended, even if the store has nothing of that successor yet.
         let mut begun_ids = BTreeSet::new();
-        for Log { generation, .. } in self.logs.values() {
+        for Log { generation, .. } in self.known.logs.values() {
             if generation.is_begun() {
                 begun_ids.insert(key(generation));
                 let predecessor = generation.follows.as_deref();
@@ -139,9 +142,10 @@ impl<D: Disk> Tail<D> {
         let mut adopted = Vec::new();
         for generation in found.generations.into_values() {
             let has_begun_owner = self
+                .known
                 .owners
                 .of(generation.inode)
-                .and_then(|slot| self.logs.get(&slot))
+                .and_then(|slot| self.known.logs.get(&slot))
                 .is_some_and(|log| log.generation.is_begun());
             if !has_begun_owner && !begun_ids.contains(&key(&generation)) {
                 let file = self.take_file(generation.inode);
@@ -155,7 +159,7 @@ impl<D: Disk> Tail<D> {
             let last_round = last_rounds.entry(first_key(generation)).or_default();
             *last_round = generation.id.round.max(*last_round);
         }
-        self.move_rounds_behind(&last_rounds);
+        self.known.move_rounds_behind(&last_rounds);
 
         // The open files come first, so that they count when descriptors are needed for the others.
         adopted.sort_by_key(|(_, file)| matches!(file, Some((_, None))));
@@ -164,10 +168,10 @@ impl<D: Disk> Tail<D> {
             let Some(slot) = self.remember(generation, Cause::Gone, now) else {
                 continue;
             };
-            self.write(slot);
+            self.known.write(slot);
             // The file stays open, because it may have been deleted since it was compared.
             if let Some((path, file)) = file {
-                self.owners.claim(inode, slot);
+                self.known.owners.claim(inode, slot);
                 self.take_own(slot, &path, file, now);
             }
         }
@@ -183,12 +187,12 @@ impl<D: Disk> Tail<D> {
 
         let recalled = &self.recalled_sequences;
         let shift = |stream: &str| stored.lead_over(recalled, stream);
-        for (_, unidentified) in self.unidentified_files.iter_mut() {
+        for (_, unidentified) in self.known.unidentified.iter_mut() {
             if let Some(sequence) = &mut unidentified.sequence {
                 *sequence += shift(&unidentified.found.stream);
             }
         }
-        for (_, log) in self.logs.iter_mut() {
+        for (_, log) in self.known.logs.iter_mut() {
             let generation = &mut log.generation;
             if generation.sequence > recalled.last(&generation.stream) {
                 generation.sequence += shift(&generation.stream);
@@ -199,11 +203,11 @@ impl<D: Disk> Tail<D> {
 
     /// Forgets the log or the unidentified file with this inode. Returns its path, and its file if that is open.
     fn take_file(&mut self, inode: Inode) -> Option<(PathBuf, Option<Arc<D::File>>)> {
-        if let Some(unidentified) = self.unidentified_files.remove(&inode) {
+        if let Some(unidentified) = self.known.unidentified.remove(&inode) {
             return Some((unidentified.found.path, unidentified.file));
         }
-        let slot = self.owners.of(inode)?;
-        let log = self.logs.get(&slot)?;
+        let slot = self.known.owners.of(inode)?;
+        let log = self.known.logs.get(&slot)?;
         let file = log
             .state
             .followed()
@@ -212,6 +216,18 @@ impl<D: Disk> Tail<D> {
         file
     }
 
+    /// Begins new logs in all files, because these are saved to another store from now on.
+    pub fn begin_anew(&mut self, now: Now) {
+        let is_unsealed = |_: &Slot, log: &Log<_>| log.generation.phase != Phase::Sealed;
+        let unsealed_slots = self.known.logs.select(is_unsealed);
+        for slot in unsealed_slots {
+            self.succeed(slot, now);
+            self.forget(slot);
+        }
+    }
+}
+
+impl<F: File> Inventory<F> {
     /// Gives the logs of which nothing is saved round numbers above the last ones that the store has for their files.
     fn move_rounds_behind(&mut self, last_rounds: &BTreeMap<Key, u32>) {
         let mut moved_slots = Vec::new();
@@ -229,16 +245,6 @@ impl<D: Disk> Tail<D> {
         }
         for slot in moved_slots {
             self.write(slot);
-        }
-    }
-
-    /// Begins new logs in all files, because these are saved to another store from now on.
-    pub fn begin_anew(&mut self, now: Now) {
-        let is_unsealed = |_: &Slot, log: &Log<_>| log.generation.phase != Phase::Sealed;
-        let unsealed_slots = self.logs.select(is_unsealed);
-        for slot in unsealed_slots {
-            self.succeed(slot, now);
-            self.forget(slot);
         }
     }
 }

@@ -1,38 +1,21 @@
-//! Finds the logs that rotation seems to have replaced, and decides whether their writers have left them.
+//! Finds the logs that rotation seems to have replaced.
 //!
 //! A name only makes a file a candidate: `worker-1.log` beside `worker-2.log` looks like `report-1.log` beside
-//! `report-2.log`. The decision needs facts:
-//!
-//! | the file | is left if |
-//! | --- | --- |
-//! | any candidate | its last writer has closed it |
-//! | was closed before a restart | it has been quiet for [`Tail::writer_timeout`]: a program may have opened it again |
-//! | is compressed | no program is known to have it open |
-//! | was renamed, and its old name has later lines | no program is known to have it open |
-//! | as before, but seems to be open | it has been quiet for [`Tail::writer_timeout`]: the program may only read |
-//! | is open for writing | never |
-//!
-//! Most of these facts are not conclusive, so a deleted file without a successor stays open for late lines; see
-//! [`Tail::must_hold`].
+//! `report-2.log`. So `retention` also needs evidence about a file's writers before it gives the file up.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use timestamps::{MonotonicMs, WallNs};
+use timestamps::WallNs;
 
-use super::incidents::Incident;
-use super::log::{Log, Proof, Rotation, State};
+use super::inventory::Inventory;
+use super::log::{Log, Rotation, State};
 use super::names::{file_name, letters, numbered_original};
-use super::{Now, Slot, Tail};
-use crate::disk::{Disk, File, Stat, Writers};
-use crate::generation::{Phase, unescaped};
+use super::{Now, Slot};
+use crate::disk::File;
+use crate::generation::unescaped;
 
-/// Shortest time for which a quiet file is kept if it is not known whether a program will write to it again.
-const WRITER_TIMEOUT: Duration = Duration::from_hours(24);
-/// How long a file that another program has deleted stays open although its writers seem to have closed it. A day
-/// would fill the disk of a machine on which logs come and go.
-const CLOSED_TIMEOUT: Duration = Duration::from_mins(10);
 /// A file whose inode has changed this long after its last write was probably renamed.
 const RENAMED_AFTER: Duration = Duration::from_millis(4);
 
@@ -50,7 +33,9 @@ struct Successors<'t> {
 /// Stream, directory, and first name without its digits.
 type Series<'t> = (&'t str, Option<&'t Path>, Vec<u8>);
 
-impl<D: Disk> Tail<D> {
+// === impl Inventory ===
+
+impl<F: File> Inventory<F> {
     /// Notes for each log how rotation has replaced it. Only deleting and closing files, and saving an incomplete
     /// line, depend on that. `has_unnamed_files` means that files are followed which no pattern matches.
     pub(super) fn mark_rotated(&mut self, has_unnamed_files: bool, now: Now) {
@@ -61,7 +46,7 @@ impl<D: Disk> Tail<D> {
                 || log.has_only_unfinished()
                 || is_open && (log.is_renamed() || originals.next().is_some())
         };
-        let is_needed = self.policy.delete_after.is_some()
+        let is_needed = self.schedule().policy.delete_after.is_some()
             || has_unnamed_files
             || self.logs.values().any(is_concerned);
         if !is_needed {
@@ -90,116 +75,28 @@ impl<D: Disk> Tail<D> {
         }
     }
 
-    /// Whether no more lines are expected in the open file of a log: it was rotated and left, or is sealed and has been
-    /// quiet for long.
-    pub(super) fn needs_no_descriptor(&self, log: &Log<D::File>, now: Now) -> bool {
-        let State::Followed(followed) = &log.state else {
-            return false;
+    /// Writes to the journal that the last writer has closed a log that looks rotated. The process may be restarted
+    /// before the file is old enough to be deleted.
+    pub(super) fn note_closing(&mut self, slot: Slot) {
+        let Some(log) = self.logs.get_mut(&slot) else {
+            return;
         };
-        if log.rotation == Rotation::Superseded || followed.stat.is_compressed {
-            return self.is_left_by_writers(log, now);
-        }
-        log.generation.phase == Phase::Sealed
-            && self.is_long_quiet(&followed.stat, now)
-            && !matches!(log.writers(), Writers::Present | Writers::Likely)
-    }
-
-    /// Whether the evidence shows that no program will write to the file of this log again.
-    pub(super) fn is_left_by_writers(&self, log: &Log<D::File>, now: Now) -> bool {
         let Some(followed) = log.state.followed() else {
-            return true;
+            return;
         };
-        let is_superseded = log.rotation == Rotation::Superseded;
-        let stat = &followed.stat;
-        let is_long_quiet = self.is_long_quiet(stat, now);
-        let was_closed_earlier = log.generation.closed_at == Some(stat.modified_at);
-        match log.writers() {
-            Writers::Gone | Writers::Closed => true,
-            Writers::Unknown => {
-                is_superseded || stat.is_compressed || was_closed_earlier && is_long_quiet
-            }
-            Writers::Likely => is_superseded && is_long_quiet,
-            Writers::Present => false,
+        let modified_at = Some(followed.stat.modified_at);
+        let is_unrecorded =
+            log.rotation != Rotation::None && log.generation.closed_at != modified_at;
+        if is_unrecorded && followed.file().is_some_and(|file| file.was_closed()) {
+            log.generation.closed_at = modified_at;
+            self.write(slot);
         }
-    }
-
-    /// Whether a file that has no name any longer must stay open, because its writer may add lines. `since` is
-    /// when the file last grew or lost its name.
-    pub(super) fn may_get_lines(
-        &self,
-        writers: Writers,
-        stat: &Stat,
-        since: MonotonicMs,
-        now: Now,
-    ) -> bool {
-        match writers {
-            Writers::Gone => false,
-            Writers::Closed => now.monotonic < since + CLOSED_TIMEOUT,
-            Writers::Unknown => !self.is_long_quiet(stat, now),
-            Writers::Likely => now.monotonic < since + self.writer_timeout(),
-            Writers::Present => true,
-        }
-    }
-
-    /// Whether the deleted file of this log must stay open. `has_copy` means that rotation has left a copy of it.
-    pub(super) fn must_hold(&self, log: &Log<D::File>, has_copy: bool, now: Now) -> bool {
-        let State::Deleted(followed, ended) = &log.state else {
-            return false;
-        };
-        let writers = log.writers();
-        // If `delete-after` has taken a live log for a rotated one, the later lines of that log are still saved.
-        let is_own_deletion = log.proof == Proof::Found;
-        let has_successor = log.rotation == Rotation::Superseded
-            || !is_own_deletion && (log.rotation != Rotation::None || log.is_rotated());
-        let has_moved_on = match writers {
-            Writers::Gone => true,
-            Writers::Closed => has_successor || has_copy,
-            Writers::Unknown => has_successor,
-            Writers::Likely | Writers::Present => false,
-        };
-        if has_moved_on {
-            return false;
-        }
-
-        let since = ended.since.max(log.grown_at);
-        if is_own_deletion && now.monotonic < since + self.writer_timeout() {
-            return true;
-        }
-        self.may_get_lines(writers, &followed.stat, since, now)
-    }
-
-    /// Reports a deleted file that is about to be closed, if a program may still have it open. If the closing itself
-    /// will show that, the report waits for it.
-    pub(super) fn report_unknown_writers(&mut self, slot: Slot) {
-        if let Some(log) = self.logs.get(&slot)
-            && let State::Deleted(followed, _) = &log.state
-            && log.writers() == Writers::Unknown
-            && !followed
-                .file()
-                .is_some_and(|it| it.check_when_closed(&log.generation.path))
-        {
-            let path = log.generation.path.clone();
-            self.incidents.report_of(
-                Incident::ClosedWithUnknownWriters,
-                log.generation.inode,
-                &path,
-            );
-        }
-    }
-
-    /// How long a quiet file is kept for a writer that may exist.
-    fn writer_timeout(&self) -> Duration {
-        self.policy.idle.max(WRITER_TIMEOUT)
-    }
-
-    fn is_long_quiet(&self, stat: &Stat, now: Now) -> bool {
-        stat.modified_at.convert() + self.writer_timeout() <= now.wall
     }
 }
 
 // === impl Log ===
 
-impl<F: File> Log<F> {
+impl<F> Log<F> {
     /// Whether more than a name shows that rotation has replaced the log: its file is compressed, was seen under
     /// another name, or has a successor.
     pub(super) fn is_rotated(&self) -> bool {
@@ -208,23 +105,6 @@ impl<F: File> Log<F> {
             .followed()
             .is_some_and(|it| it.stat.is_compressed);
         is_compressed || self.rotation == Rotation::Superseded || self.is_renamed()
-    }
-
-    /// Whether programs have the log's file open.
-    pub(super) fn writers(&self) -> Writers {
-        let Some(followed) = self.state.followed() else {
-            return Writers::Gone;
-        };
-        // A program like gzip gives an archive the time of its original when it has finished.
-        let is_finished_archive = followed.stat.is_compressed && followed.stat.has_kept_time();
-        match followed
-            .file()
-            .map(|file| file.writers())
-            .unwrap_or_default()
-        {
-            Writers::Unknown | Writers::Closed if is_finished_archive => Writers::Gone,
-            writers => writers,
-        }
     }
 }
 

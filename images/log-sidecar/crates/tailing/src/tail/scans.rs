@@ -54,10 +54,6 @@ impl Scans {
         self.count.0 - earlier.0
     }
 
-    pub(super) fn has_finished_one(&self) -> bool {
-        self.count.0 > 0
-    }
-
     /// Whether every file that may continue a log has been checked after `earlier`.
     pub(super) fn has_searched_since(&self, earlier: ScanCount) -> bool {
         self.since(earlier) > 0 && !self.is_incomplete

@@ -3,12 +3,9 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use super::lookup::Key;
-use super::names::archived_paths;
 use super::{Slot, Tail};
-use crate::disk::{Destination, Disk, Found};
+use crate::disk::{Destination, Disk};
 use crate::generation::{Generation, unescaped};
 
 impl<D: Disk> Tail<D> {
@@ -22,7 +19,7 @@ impl<D: Disk> Tail<D> {
 
     /// Saves the further lines of a log to this destination.
     pub(super) fn redirect(&mut self, slot: Slot, destination: Destination) {
-        let Some(log) = self.logs.get_mut(&slot) else {
+        let Some(log) = self.known.logs.get_mut(&slot) else {
             return;
         };
         let generation = &log.generation;
@@ -36,28 +33,14 @@ impl<D: Disk> Tail<D> {
 
     /// Redirects the logs to which a reloaded configuration gives another stream.
     pub(super) fn apply_changed_streams(&mut self) {
-        for slot in self.logs.select(|_, _| true) {
-            if let Some(log) = self.logs.get(&slot)
+        for slot in self.known.logs.select(|_, _| true) {
+            if let Some(log) = self.known.logs.get(&slot)
                 && let Some(destination) = self.destination(&log.generation)
                 && destination.stream != *log.stream()
             {
                 self.redirect(slot, destination);
             }
         }
-    }
-
-    /// The stream in which the original of a file is searched. An archive's name may suggest another stream than that
-    /// of the log whose name and first lines it has.
-    pub(super) fn stream_of_original(&self, found: &Found, file: &D::File) -> Arc<str> {
-        for path in archived_paths(&found.path) {
-            for log in self.logs_with(&Key::Path(&path)) {
-                let signature = log.generation.signature;
-                if signature.end > 0 && signature.is_in(file).unwrap_or(false) {
-                    return Arc::clone(log.stream());
-                }
-            }
-        }
-        Arc::clone(&found.stream)
     }
 }
 

@@ -1,11 +1,13 @@
 //! Tests how often the disk is accessed, which files are deleted, and clocks that jump.
 
 mod buffer;
+mod checks;
 mod closing;
 mod copytruncate;
 mod full_volume;
 mod growth;
 mod line_ends;
+pub(super) mod scene;
 mod shred;
 
 use std::collections::BTreeMap;
@@ -16,10 +18,11 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use redaction::Redaction;
+use timestamps::WallNs;
 
 use super::*;
 use crate::digest::Digest;
-use crate::disk::{File, Found, Inode, Neighbour, Writers};
+use crate::disk::{File, Found, Inode, Neighbour, Stat, Writers};
 use crate::generation::Compression;
 use crate::journal::NullMedium;
 use crate::object::{Encoder, Label};
@@ -33,7 +36,7 @@ const UNNAMED: &str = "a.log.copy";
 
 /// Files in memory.
 #[derive(Clone, Default)]
-struct Files(Arc<Mutex<State>>);
+pub(super) struct Files(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
@@ -53,7 +56,7 @@ struct State {
 
 type Change = Box<dyn FnOnce(&Files) + Send>;
 
-struct Open(Files, PathBuf);
+pub(super) struct Open(Files, PathBuf);
 
 /// A store that takes everything.
 #[derive(Default)]
@@ -237,8 +240,8 @@ impl Store for Objects {
     }
 }
 
-fn tail(files: &Files, delete_after: Option<Duration>) -> Tail<Files> {
-    let policy = Policy {
+fn policy(delete_after: Option<Duration>) -> Policy {
+    Policy {
         raw: 1 << 20,
         age: Duration::from_secs(1),
         idle: Duration::from_hours(24),
@@ -248,11 +251,14 @@ fn tail(files: &Files, delete_after: Option<Duration>) -> Tail<Files> {
         pinned_max: None,
         uploads_early: true,
         partial_line: PartialLine::AtEndOfLog,
-    };
+    }
+}
+
+fn tail(files: &Files, delete_after: Option<Duration>) -> Tail<Files> {
     let journal = Arc::new(Journal::new(Box::new(NullMedium), std::iter::empty()));
     Tail::new(
         files.clone(),
-        policy,
+        policy(delete_after),
         journal,
         JournalState::default(),
         Now::default(),
@@ -267,11 +273,11 @@ fn save(tail: &mut Tail<Files>, store: &Objects, now: Now) {
 
 /// Saves what is due.
 fn upload<D: Disk>(tail: &mut Tail<D>, store: &Objects, now: Now) {
-    let journal = Arc::clone(&tail.journal);
+    let journal = Arc::clone(&tail.known.journal);
     let redaction = Redaction::default();
     let encoder = Encoder {
         piece: vec![0; 4096],
-        ..Encoder::new(&redaction, tail.policy.raw, &|_| ())
+        ..Encoder::new(&redaction, tail.policy().raw, &|_| ())
     };
     let compression = Compression::Zstd;
     let wait = |_, _: &Failure| false;
@@ -355,6 +361,7 @@ fn logs_come_in_the_order_in_which_they_were_written() {
     (2..10).for_each(|second| save(&mut tail, &store, at(second)));
 
     let places: BTreeMap<&str, u32> = tail
+        .known
         .logs
         .values()
         .map(|log| (&*log.generation.name, log.generation.sequence))
@@ -572,7 +579,7 @@ fn unsaved_deleted_files_stay_within_max_pinned() {
     let files = Files::default();
     let store = Objects::default();
     let mut tail = tail(&files, None);
-    tail.policy.pinned_max = Some(10);
+    tail.known.reschedule(|it| it.policy.pinned_max = Some(10));
     let at = |second: u64| Now {
         monotonic: MonotonicMs::new(DAY_MS + second * 1000),
         wall: WallMs::new(second * 1000),

@@ -26,9 +26,9 @@ pub(super) struct UnidentifiedFile<F> {
     pub(super) polled_at: MonotonicMs,
     /// The slot of the log that contains all of this file, and the file size at which that was verified.
     pub(super) copy_of: Option<(Slot, u64)>,
-    /// Whether more than its bytes shows that the file is a copy; see `copies`.
+    /// Whether more than its bytes shows that the file is a copy; see `identify::copies`.
     pub(super) is_proven_copy: bool,
-    /// The first window of the file at the last check, if no log seemed to have its content; see `erased`.
+    /// The signature at the last check, if no log seemed to have the content. It shows when those lines are erased.
     pub(super) unclaimed_signature: Option<Window>,
     /// Whether the file is forgotten unless the next search finds it; see `wiped`.
     pub(super) awaits_match: bool,

@@ -3,12 +3,11 @@
 //! Such bytes are neither saved nor counted as lost. Only an open file shows its content after the deletion, so a
 //! wiped log stays open as an unidentified file. No other file is suspected, whatever its content.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use super::Now;
 use super::unidentified::UnidentifiedFile;
-use super::{Now, Tail};
-use crate::disk::{Disk, File, Found, Stat};
+use crate::disk::{File, Stat};
 
 /// Time within which a program like `shred` is expected to overwrite a file and delete it.
 const WIPED_TIMEOUT: Duration = Duration::from_secs(5);
@@ -16,18 +15,6 @@ const WIPED_TIMEOUT: Duration = Duration::from_secs(5);
 const RANDOM_ZEROS_MAX: u64 = 4;
 /// `shred` rounds the size of a file up to a multiple of this.
 const BLOCK_BYTES: u64 = 512;
-
-impl<D: Disk> Tail<D> {
-    /// Keeps the file of a wiped log open until the next search shows whether a pattern matches its name.
-    pub(super) fn add_wiped(&mut self, found: Found, file: Arc<D::File>, now: Now) {
-        let inode = found.stat.inode;
-        self.add_overwritten(found, file, now);
-        if let Some(unidentified) = self.unidentified_files.get_mut(&inode) {
-            unidentified.awaits_match = true;
-            unidentified.wiped_bytes = Some(unidentified.stat.size);
-        }
-    }
-}
 
 /// Whether all `log_bytes` of a log were overwritten with random bytes.
 pub(super) fn is_wiped(file: &impl File, stat: &Stat, log_bytes: u64) -> bool {

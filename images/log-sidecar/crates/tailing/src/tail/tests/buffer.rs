@@ -1,6 +1,7 @@
 //! Tests that truncation loses no line that was readable for 5 seconds, and when uploads are early.
 
 use super::*;
+use crate::tail::buffer::BUFFER_BYTES;
 
 fn at(second: u64) -> Now {
     Now {
@@ -11,8 +12,9 @@ fn at(second: u64) -> Now {
 
 fn tail_with_defaults(files: &Files) -> Tail<Files> {
     let mut tail = tail(files, None);
-    tail.policy.raw = 64 << 20;
-    tail.policy.age = Duration::from_mins(1);
+    tail.known.reschedule(|it| it.policy.raw = 64 << 20);
+    tail.known
+        .reschedule(|it| it.policy.age = Duration::from_mins(1));
     tail
 }
 
@@ -23,7 +25,7 @@ fn run(tail: &mut Tail<Files>, store: &Objects, second: u64) {
         tail.scan(at(second));
     }
     upload(tail, store, at(second));
-    assert!(tail.logs.sum(List::Buffered) <= BUFFER_BYTES);
+    assert!(tail.known.view(at(second)).logs.sum(List::Buffered) <= BUFFER_BYTES);
 }
 
 fn saved_bytes(store: &Objects) -> u64 {
@@ -82,7 +84,7 @@ fn an_explicit_age_is_not_undercut() {
     let files = Files::default();
     let store = Objects::default();
     let mut tail = tail_with_defaults(&files);
-    tail.policy.uploads_early = false;
+    tail.known.reschedule(|it| it.policy.uploads_early = false);
     files.write("a.log", &kilobytes(18_000), 0);
     (0..10).for_each(|second| run(&mut tail, &store, second));
     assert_eq!(saved_bytes(&store), 0);

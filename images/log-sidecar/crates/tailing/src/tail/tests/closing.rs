@@ -11,6 +11,7 @@ fn at(second: u64) -> Now {
 
 fn open_names(tail: &Tail<Files>) -> Vec<&str> {
     let mut names: Vec<&str> = tail
+        .known
         .logs
         .values()
         .filter(|log| log.closing_rank().is_some())

@@ -60,7 +60,7 @@ impl Machine {
         ));
         self.tail = Tail::new(
             self.files.clone(),
-            self.tail.policy,
+            *self.tail.policy(),
             journal,
             recorded,
             self.now,

@@ -45,8 +45,10 @@ fn the_classic_layout_saves_an_incomplete_line_once_it_stops_growing() {
     let files = Files::default();
     let store = Objects::default();
     let mut tail = tail(&files, None);
-    tail.policy.partial_line = PartialLine::AfterAge;
-    tail.policy.age = Duration::from_secs(10);
+    tail.known
+        .reschedule(|it| it.policy.partial_line = PartialLine::AfterAge);
+    tail.known
+        .reschedule(|it| it.policy.age = Duration::from_secs(10));
     files.write("a.log", "ha", 0);
     save(&mut tail, &store, at(1));
     files.write("a.log", "lf", 9_000);
@@ -63,7 +65,8 @@ fn a_long_silence_saves_an_incomplete_line() {
     let files = Files::default();
     let store = Objects::default();
     let mut tail = tail(&files, None);
-    tail.policy.idle = Duration::from_mins(10);
+    tail.known
+        .reschedule(|it| it.policy.idle = Duration::from_mins(10));
     files.write("a.log", "half", 0);
     save(&mut tail, &store, at(1));
     save(&mut tail, &store, at(600));
@@ -91,7 +94,8 @@ fn an_application_may_end_its_line_just_after_a_rotation() {
     files.write("a.log.1", "one\ntw", 0);
     (1..30).for_each(|second| save(&mut tail, &store, at(second)));
     files.write("a.log", "three\n", 29_500);
-    tail.policy.age = Duration::from_secs(5);
+    tail.known
+        .reschedule(|it| it.policy.age = Duration::from_secs(5));
     (30..33).for_each(|second| save(&mut tail, &store, at(second)));
 
     files.write("a.log.1", "o\n", 32_500);
@@ -106,7 +110,7 @@ fn only_a_line_that_is_longer_than_an_object_is_cut() {
     let files = Files::default();
     let store = Objects::default();
     let mut tail = tail(&files, None);
-    tail.policy.raw = 16_384;
+    tail.known.reschedule(|it| it.policy.raw = 16_384);
     // The read buffer of these tests has 4,096 bytes.
     let line = "x".repeat(9_999) + "\n";
     files.write("a.log", &line.repeat(3), 0);

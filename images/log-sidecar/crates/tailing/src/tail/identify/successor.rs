@@ -13,11 +13,11 @@ use std::path::Path;
 
 use timestamps::WallNs;
 
-use super::log::{Log, State};
-use super::names::{file_name, is_copy_name, is_rotated_name, numbered_original};
 use crate::disk::{File, Stat, Window, has_compressed_extension};
 use crate::fingerprint::Fingerprint;
 use crate::generation::{Cause, Generation, unescaped};
+use crate::tail::log::{Log, State};
+use crate::tail::names::{file_name, is_copy_name, is_rotated_name, numbered_original};
 
 /// Minimum number of equal bytes that identifies a copy without other evidence. Fewer prove nothing, because
 /// many logs begin with the same lines.
@@ -97,6 +97,12 @@ impl<F: File> Log<F> {
         }
     }
 
+    /// Whether a file begins with the first kilobyte of this log, or with as much of it as is known.
+    pub(super) fn has_signature_in(&self, file: &F) -> bool {
+        let signature = self.generation.signature;
+        signature.end > 0 && signature.is_in(file).unwrap_or(false)
+    }
+
     /// Whether this is the log's own file. A file that is overwritten with the same lines has a new log.
     pub(super) fn is_own_file(&self, stat: &Stat) -> bool {
         stat.inode.is_same_file(self.generation.inode) && !matches!(self.state, State::Replaced(_))
@@ -168,8 +174,8 @@ impl<F: File> Log<F> {
             return Verdict::Later;
         }
         if *saved == 0 {
-            // If nothing is saved yet, a wrong verdict only causes a few lines to be saved again.
-            if signature.end == 0 || !has_window(signature) {
+            // Nothing is saved yet, so a wrong verdict cannot skip any bytes of this file.
+            if !self.has_signature_in(file) {
                 return Verdict::No;
             }
             if self.unsaved() > 0 {
@@ -228,6 +234,16 @@ impl<F: File> Log<F> {
         let takes_over = |name: &[u8]| may_take_over(name, path, &common, is_emptied);
         self.may_be_copied_to(path, stat)
             && (self.generation.path == path || self.has_name(takes_over))
+    }
+
+    /// Whether a copy of this log may have such a name.
+    pub(in crate::tail) fn may_be_beside_as(&self, path: &Path) -> bool {
+        let name = file_name(path);
+        let stat = Stat {
+            is_compressed: has_compressed_extension(name),
+            ..Stat::default()
+        };
+        self.may_be_copied_to(path, &stat)
     }
 
     /// Whether the current or the first name of the log's file meets a condition.

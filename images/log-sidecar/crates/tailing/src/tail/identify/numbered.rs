@@ -3,16 +3,19 @@
 //! The number may be a time, or the id of a customer. So the file must be the log's own, or repeat all of its saved
 //! bytes, which must be more than a header. Any other file is saved in its own stream.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::identity::PROOF_BYTES;
-use super::log::{Log, State};
-use super::lookup::Key;
-use super::names::unnumbered_paths;
-use super::unidentified::UnidentifiedFile;
-use super::{Now, Slot, Tail};
+use super::Identifier;
+use super::successor::PROOF_BYTES;
+use crate::tail::Slot;
+use crate::tail::log::{Log, State};
+use crate::tail::lookup::Key;
+use crate::tail::names::unnumbered_paths;
+use crate::tail::unidentified::UnidentifiedFile;
+
 use crate::disk::{Disk, File, Found};
 
 /// A header of less than [`PROOF_BYTES`] may have this many lines besides its comments. A longer one has one line.
@@ -27,7 +30,7 @@ pub(super) enum Originals {
     None,
     /// The file repeats a log that may be emptied or deleted in a moment.
     NotYetRotated,
-    Rotated(Arc<str>, Vec<Slot>),
+    Rotated(Arc<str>, BTreeSet<Slot>),
 }
 
 /// Returns the file under each name without its number that has another stream.
@@ -73,44 +76,34 @@ fn has_records(file: &impl File, length: u64) -> bool {
     count > HEADER_LINES_MAX || count > 1 && length >= PROOF_BYTES
 }
 
-impl<D: Disk> Tail<D> {
-    /// Gives a new log the name of a link to its file, as `rotatelogs -L` makes one.
-    pub(super) fn prefer_unnumbered_name(&self, unidentified: &mut UnidentifiedFile<D::File>) {
-        let link =
-            aliases(&self.disk, &unidentified.found).find(|it| self.is_at(&it.path, it.stat.inode));
-        if let Some(link) = link {
-            unidentified.found = link;
-            unidentified.sequence = None;
-        }
-    }
-
+impl<D: Disk> Identifier<'_, D> {
     pub(super) fn unnumbered_originals(
         &self,
         unidentified: &UnidentifiedFile<D::File>,
         file: &D::File,
-        now: Now,
     ) -> Originals {
         let size = unidentified.stat.size;
-        let may_wait = self.awaits_rotation(unidentified, now)
-            && now.monotonic < unidentified.found_at + COPYING_MAX;
-        for alias in aliases(&self.disk, &unidentified.found) {
-            let mut slots = Vec::new();
-            for slot in self.logs.with_hash(Key::Path(&alias.path).hashed()) {
-                let Some(log) = self.logs.get(&slot) else {
+        let may_wait = self.awaits_rotation(unidentified)
+            && self.now.monotonic < unidentified.found_at + COPYING_MAX;
+        for alias in aliases(self.disk, &unidentified.found) {
+            let mut slots = BTreeSet::new();
+            for slot in self.known.logs.with_hash(Key::Path(&alias.path).hashed()) {
+                let Some(log) = self
+                    .known
+                    .logs
+                    .get(&slot)
+                    .filter(|log| log.has_signature_in(file))
+                else {
                     continue;
                 };
-                let signature = log.generation.signature;
-                if signature.end == 0 || !signature.is_in(file).unwrap_or(false) {
-                    continue;
-                }
                 if matches!(log.state, State::Followed(_)) {
                     if may_wait && self.may_be_source(log, file, size) && has_records(file, size) {
                         return Originals::NotYetRotated;
                     }
                 } else if size >= log.generation.saved
-                    && is_more_than_header(&self.disk, &alias.path, file, size.min(log.end()))
+                    && is_more_than_header(self.disk, &alias.path, file, size.min(log.end()))
                 {
-                    slots.push(slot);
+                    slots.insert(slot);
                 }
             }
             if !slots.is_empty() {
@@ -122,7 +115,8 @@ impl<D: Disk> Tail<D> {
 
     /// Whether the file of a log has the last bytes of `copy`, or has been emptied or moved since its last check.
     fn may_be_source(&self, log: &Log<D::File>, copy: &D::File, size: u64) -> bool {
-        let (Some(followed), Some(source)) = (log.state.followed(), self.borrow_file(log)) else {
+        let (Some(followed), Some(source)) = (log.state.followed(), log.borrow_file(self.disk))
+        else {
             return true;
         };
         let source = source.as_ref();
