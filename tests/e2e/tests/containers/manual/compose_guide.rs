@@ -132,7 +132,7 @@ fn each_sidecar_can_be_replaced() -> Result<()> {
             "sed -i 's/^  {sidecar}:$/&\\n    labels: [changed]/' compose.yml
              docker compose stop {sidecar}
              docker run -d --name demo-in-place-of-{sidecar} --network demo_default python:3.12-slim sleep 1h
-             docker compose up -d"
+             docker compose up -d {sidecar}"
         ))?;
         check_everything(&reader, sidecar)?;
     }
