@@ -15,6 +15,8 @@ pub(crate) struct Case {
     pub(crate) goals: Vec<Goal>,
     /// If set, the short page shows the case whatever its ratio is, under this name.
     pub(crate) featured_as: Option<&'static str>,
+    /// Whether the short page and the README show the case directly below the image's ordinary one.
+    pub(crate) is_also_ordinary: bool,
 }
 
 /// A value that the project wants to reach.
@@ -48,6 +50,7 @@ impl Case {
             lower_is_better: true,
             goals: Vec::new(),
             featured_as: None,
+            is_also_ordinary: false,
         }
     }
 
@@ -62,6 +65,12 @@ impl Case {
     /// Puts the case on the short page, if it has a peer.
     pub(crate) fn featured_as(mut self, name: &'static str) -> Self {
         self.featured_as = Some(name);
+        self
+    }
+
+    /// Makes the case a further ordinary one, if it has a peer.
+    pub(crate) fn also_ordinary(mut self) -> Self {
+        self.is_also_ordinary = true;
         self
     }
 

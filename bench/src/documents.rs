@@ -57,8 +57,8 @@ impl Documents {
             page::replace_section(text, image.name, &section)
         })?;
         update(&self.front_page, |text| {
-            let all = report.comparisons.iter();
-            front_page::replace_rows(text, image.name, all.filter(|it| it.case.label == ordinary))
+            let comparisons = headline::ordinary(&report.comparisons, ordinary)?;
+            front_page::replace_rows(text, image.name, comparisons)
         })
     }
 }

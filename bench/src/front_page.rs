@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 
 use crate::comparison::Comparison;
 
-/// Replaces the row that links to an image's benchmark, and the rows of further peers below it.
+/// Replaces the row that links to an image's benchmark, and the rows of further peers and cases below it.
 pub(crate) fn replace_rows<'a>(
     page: &str,
     image: &str,
@@ -16,14 +16,18 @@ pub(crate) fn replace_rows<'a>(
         .with_context(|| format!("add a row that begins with \"| {link} |\""))?;
 
     let mut text = before.to_owned();
-    for (index, comparison) in ordinary.into_iter().enumerate() {
-        let [label, ours, peer, _] = comparison.cells(None);
+    let mut above = None;
+    for comparison in ordinary {
+        let [label, ours, peer, _] = comparison.cells(above);
         let verdict = comparison.verdict();
-        if index == 0 {
+        if above.is_none() {
             text += &format!("| {link} | {label} | {ours} | {peer} | {verdict} |\n");
-        } else {
+        } else if label.is_empty() {
             text += &format!("| | | | {peer} | {verdict} |\n");
+        } else {
+            text += &format!("| | {label} | {ours} | {peer} | {verdict} |\n");
         }
+        above = Some(comparison);
     }
 
     let below = rest.split_inclusive('\n').skip(1);
@@ -43,12 +47,14 @@ mod tests {
         let mut report = Report::default();
         report.record(Case::cost("Start", "ms"), &results(&[4.0, 2.0]), "value");
         report.record(Case::cost("Start", "ms"), &results(&[4.0, 8.0]), "value");
+        report.record(Case::cost("Stop", "ms"), &results(&[1.0, 1.0]), "value");
         let ordinary = &report.comparisons;
         let page = "| [a](docs/benchmarks.md#a) | old |\n| [b](docs/benchmarks.md#b) | kept |\n| | kept |\n";
 
         let expected = page.replace(
             "old",
-            "Start | 4.00 ms | tini: 2.00 ms | worse |\n| | | | tini: 8.00 ms | better",
+            "Start | 4.00 ms | tini: 2.00 ms | worse |\n| | | | tini: 8.00 ms | better |\n\
+             | | Stop | 1.00 ms | tini: 1.00 ms | tie",
         );
         assert_eq!(replace_rows(page, "a", ordinary).unwrap(), expected);
         assert_eq!(replace_rows(&expected, "a", ordinary).unwrap(), expected);

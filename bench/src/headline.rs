@@ -1,6 +1,6 @@
-//! Chooses the comparisons for the short page: the ordinary case, the best one and the worst one.
+//! Chooses the comparisons for the short page: the ordinary cases, the best one and the worst one.
 
-use anyhow::{Context, Result};
+use anyhow::{Result, ensure};
 
 use crate::comparison::Comparison;
 
@@ -12,15 +12,25 @@ pub(crate) struct Headline<'a> {
     pub(crate) comparison: &'a Comparison,
 }
 
-/// Returns the first comparison with the label `ordinary`, and then those with the highest and the
-/// lowest advantage. A tie is never the best case beside a clear win, but may be the worst one. A
-/// comparison with two roles is returned once. Each chosen case comes with all its peers. The
-/// remaining featured cases follow.
-pub(crate) fn choose<'a>(all: &'a [Comparison], ordinary: &str) -> Result<Vec<Headline<'a>>> {
-    let first = all
-        .iter()
-        .find(|comparison| comparison.case.label == ordinary)
-        .with_context(|| format!("the ordinary case \"{ordinary}\" was not measured"))?;
+/// Returns the comparisons with the label `first`, and then those of the further ordinary cases.
+pub(crate) fn ordinary<'a>(all: &'a [Comparison], first: &str) -> Result<Vec<&'a Comparison>> {
+    let mut chosen: Vec<&Comparison> = all.iter().filter(|it| it.case.label == first).collect();
+    ensure!(
+        !chosen.is_empty(),
+        "the ordinary case \"{first}\" was not measured"
+    );
+    chosen.extend(all.iter().filter(|it| it.case.is_also_ordinary));
+    Ok(chosen)
+}
+
+/// Returns the [`ordinary`] comparisons, and then those with the highest and the lowest advantage. A
+/// tie is never the best case beside a clear win, but may be the worst one. A comparison with two
+/// roles is returned once. Each chosen case comes with all its peers. The remaining featured cases
+/// follow.
+pub(crate) fn choose<'a>(all: &'a [Comparison], first: &str) -> Result<Vec<Headline<'a>>> {
+    let mut ordinary = ordinary(all, first)?;
+    // Only the first peer of a case gets the role.
+    ordinary.dedup_by(|next, previous| next.has_case_of(previous));
 
     let ranked = || all.iter().filter(|comparison| comparison.has_ratio());
     let by_advantage = |a: &&Comparison, b: &&Comparison| a.advantage().total_cmp(&b.advantage());
@@ -30,7 +40,8 @@ pub(crate) fn choose<'a>(all: &'a [Comparison], ordinary: &str) -> Result<Vec<He
         order.then(by_advantage(a, b))
     });
 
-    let roles = [("ordinary", Some(first)), ("best", best), ("worst", worst)];
+    let mut roles: Vec<_> = ordinary.iter().map(|it| ("ordinary", Some(*it))).collect();
+    roles.extend([("best", best), ("worst", worst)]);
     let mut headlines: Vec<Headline<'a>> = Vec::new();
     for chosen in roles.iter().filter_map(|(_, chosen)| *chosen) {
         if headlines
@@ -152,6 +163,24 @@ mod tests {
             "worst: tail",
             "latency: median",
             ": median",
+        ];
+        assert_eq!(chosen(&all), expected);
+    }
+
+    #[test]
+    fn further_ordinary_case_follows_the_first_one() {
+        let socket = || Case::cost("socket", "ms").also_ordinary();
+        let all = [
+            compare(socket(), &[4.0], &[2.0]),
+            compare(socket(), &[4.0], &[4.0]),
+            cost("set", &[1.0], &[8.0]),
+            cost("get", &[2.0], &[2.0]),
+        ];
+        let expected = [
+            "ordinary: get",
+            "ordinary and worst: socket",
+            ": socket",
+            "best: set",
         ];
         assert_eq!(chosen(&all), expected);
     }

@@ -14,7 +14,7 @@ const SHORT_INTRODUCTION: &str = "\
 # Benchmarks
 
 Each image and a peer do the same work on the same machine, in alternating rounds.
-Each table begins with the ordinary case, the best ratio and the worst one. Another page has [all other results and the methods](../bench/results.md).
+Each table begins with the ordinary cases, the best ratio and the worst one. Another page has [all other results and the methods](../bench/results.md).
 
 Figures are medians. The ratio divides the image's figure by the peer's in each round, so that changes of the machine's speed cancel out.
 Parentheses give the range of the ratio, without the highest and the lowest 10 % of the rounds. A range that includes 1, or a difference below 3 %, is a tie. One MB is 1,000,000 bytes.

@@ -17,7 +17,7 @@ fn rows(text: &str) -> Vec<Vec<&str>> {
 }
 
 #[test]
-fn the_front_page_has_the_ordinary_result_of_each_image_and_no_other_figure() {
+fn the_front_page_has_the_ordinary_results_of_each_image_and_no_other_figure() {
     let benchmarks = read("docs/benchmarks.md");
     let mut expected = Vec::new();
     for image in images() {
@@ -26,16 +26,20 @@ fn the_front_page_has_the_ordinary_result_of_each_image_and_no_other_figure() {
             continue;
         };
         let rows = rows(results);
-        let ordinary = rows.iter().find(|row| row[0].starts_with("ordinary"));
-        let Some(&[_, figure, ours, peer, ratio]) = ordinary.map(Vec::as_slice) else {
-            panic!("docs/benchmarks.md has no ordinary result; run `cargo xtask bench {image}`");
-        };
-        let (_, verdict) = ratio.rsplit_once(' ').unwrap();
-        let link = format!("[{image}](docs/benchmarks.md#{image})");
-        expected.push([&link, figure, ours, peer, verdict].map(str::to_owned));
-        for other_peer in rows[1..].iter().take_while(|row| row[1].is_empty()) {
-            let (_, verdict) = other_peer[4].rsplit_once(' ').unwrap();
-            expected.push(["", "", "", other_peer[3], verdict].map(str::to_owned));
+        assert!(
+            rows.first()
+                .is_some_and(|row| row[0].starts_with("ordinary")),
+            "docs/benchmarks.md has no ordinary result; run `cargo xtask bench {image}`"
+        );
+        // The row of a further peer has no figure.
+        let ordinary = rows
+            .iter()
+            .take_while(|row| row[0].starts_with("ordinary") || row[1].is_empty());
+        let mut link = format!("[{image}](docs/benchmarks.md#{image})");
+        for row in ordinary {
+            let (_, verdict) = row[4].rsplit_once(' ').unwrap();
+            expected.push([&link, row[1], row[2], row[3], verdict].map(str::to_owned));
+            link.clear();
         }
     }
 
