@@ -5,13 +5,14 @@
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::event::{PollFd, PollFlags, Timespec};
+
+use crate::address::{Address, Stream};
 
 /// A run fails if no reply arrives for this long.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
@@ -51,7 +52,7 @@ pub(crate) struct Outcome {
 
 /// A connection to the program under test, with its batches.
 struct Connection<'b, B> {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     /// Batches that the connection sends, again and again.
     batches: &'b [B],
     /// Index of the next batch to send.
@@ -76,12 +77,12 @@ struct Connections<'b, B> {
 /// Runs a closed loop with one connection for each item of `batches`. `read_cpu` returns the CPU
 /// time that the program under test has used so far.
 pub(crate) fn closed<B: Batch>(
-    port: u16,
+    address: &Address,
     batches: &[&[B]],
     window: Window,
     read_cpu: impl Fn() -> Result<Duration>,
 ) -> Result<Outcome> {
-    let mut connections = Connections::open(port, batches)?;
+    let mut connections = Connections::open(address, batches)?;
     let mut outcome = Outcome::default();
     let mut begin = Instant::now() + window.warm;
     let mut end = None;
@@ -93,7 +94,7 @@ pub(crate) fn closed<B: Batch>(
         connections.wait(STALLED_AFTER)?;
         ensure!(
             !connections.ready.is_empty(),
-            "the program at port {port} has sent no reply for {STALLED_AFTER:?}"
+            "the program at {address} has sent no reply for {STALLED_AFTER:?}"
         );
         connections.receive(|connection, sent_at, requests| {
             outcome.requests += requests;
@@ -123,12 +124,12 @@ pub(crate) fn closed<B: Batch>(
 /// Runs an open loop, in which the connections take turns to send a batch after each `interval`.
 /// Returns the time from sending to the last reply for each batch after the warm-up.
 pub(crate) fn open<B: Batch>(
-    port: u16,
+    address: &Address,
     batches: &[&[B]],
     window: Window,
     interval: Duration,
 ) -> Result<Vec<Duration>> {
-    let mut connections = Connections::open(port, batches)?;
+    let mut connections = Connections::open(address, batches)?;
     let mut due = Instant::now();
     let begin = due + window.warm;
     let end = begin + window.measured;
@@ -148,7 +149,7 @@ pub(crate) fn open<B: Batch>(
             connections.wait(STALLED_AFTER)?;
             ensure!(
                 !connections.ready.is_empty(),
-                "the program at port {port} has sent no reply for {STALLED_AFTER:?}"
+                "the program at {address} has sent no reply for {STALLED_AFTER:?}"
             );
         }
         connections.receive(|_, sent_at, _| {
@@ -185,14 +186,13 @@ impl Outcome {
 // === impl Connections ===
 
 impl<'b, B: Batch> Connections<'b, B> {
-    fn open(port: u16, batches: &[&'b [B]]) -> Result<Self> {
+    fn open(address: &Address, batches: &[&'b [B]]) -> Result<Self> {
         let poll = epoll::create(CreateFlags::CLOEXEC)?;
         let mut all = Vec::with_capacity(batches.len());
         for (index, own) in batches.iter().enumerate() {
-            let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))
-                .with_context(|| format!("cannot connect to the program at port {port}"))?;
-            stream.set_nodelay(true)?;
-            stream.set_nonblocking(true)?;
+            let stream = address
+                .connect()
+                .with_context(|| format!("cannot connect to the program at {address}"))?;
             epoll::add(
                 &poll,
                 &stream,
@@ -318,7 +318,7 @@ pub(crate) fn quote(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
+    use std::net::{Ipv4Addr, TcpListener};
 
     use super::*;
 
@@ -349,7 +349,7 @@ mod tests {
             warm: Duration::ZERO,
             measured: 4 * interval,
         };
-        open(port, &[&[Ping]], window, interval)
+        open(&Address::Port(port), &[&[Ping]], window, interval)
     }
 
     #[test]

@@ -5,8 +5,8 @@
 //! Each image has a module that describes its benchmark as an [`Image`]. The other modules are:
 //!
 //! - For measuring: `machine` assigns cores, `child` starts programs that never outlive the run,
-//!   `usage` reads CPU time and memory from /proc, `load` and `http` generate load, and `figures`
-//!   collects the values of all rounds. `supplied` has the peers that the user supplies.
+//!   `usage` reads CPU time and memory from /proc, `load` and `http` generate load for an `address`,
+//!   and `figures` collects the values of all rounds. `supplied` has the peers that the user supplies.
 //! - For the results: `report` has everything that was measured, and `headline` chooses the
 //!   ordinary, the best and the worst `comparison`. `page` and `plot` format these three,
 //!   `front_page` puts the ordinary one into the README, `table` formats tables, `origin` says
@@ -19,6 +19,7 @@
     reason = "a command-line tool reports its progress on standard output"
 )]
 
+mod address;
 mod ambassador_proxy;
 mod child;
 mod comparison;

@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::envoy::{self, Upstream};
 use super::servers::{Proxy, Servers};
 use super::workload::{GET_1, write_keys};
+use crate::address::Address;
 use crate::comparison::Case;
 use crate::figures::{Figures, Subject};
 use crate::table::{Table, thousands};
@@ -75,7 +76,8 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
 fn measure(bench: &Bench, port: u16, figures: &mut Figures) -> Result<Vec<Duration>> {
     let batches = GET_1.batches();
     let interval = Duration::from_secs(1) / REQUESTS_PER_SECOND;
-    let mut latencies = load::open(port, &[&batches[..]; CLIENTS], bench.window(), interval)?;
+    let address = Address::Port(port);
+    let mut latencies = load::open(&address, &[&batches[..]; CLIENTS], bench.window(), interval)?;
     latencies.sort_unstable();
     for (name, percent) in PERCENTILES {
         figures.add(name, microseconds(percentile(&latencies, percent)));

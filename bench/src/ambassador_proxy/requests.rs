@@ -15,7 +15,7 @@ const CLIENTS: usize = 50;
 /// How many times each workload is measured with each proxy.
 const ROUNDS: usize = 5;
 /// Number of servers in a pool, unless the label of a case names another.
-const USUAL_SERVERS: usize = 2;
+pub(super) const USUAL_SERVERS: usize = 2;
 
 /// Each workload with its number of servers.
 const CASES: [(Workload, usize); 7] = [
@@ -65,21 +65,37 @@ pub(super) fn compare(
 ) -> Result<()> {
     let peer = proxies[proxies.len() - 1].name();
     let goal = goal.filter(|_| !bench.has_older_binary());
-    let results = measure_in_turn(bench.scaled(ROUNDS), proxies, |proxy, _, figures| {
-        measure(bench, proxy, workload, figures).with_context(|| proxy.failed_at(label))
-    })?;
-    let cpu = Case::cost(format!("CPU time per request: {label}"), "µs");
-    report.record(cpu.ratio_goal(peer, goal), &results, "cpu");
-    let rate = Case::rate(format!("Throughput: {label}"), "requests/s");
-    report.record(rate, &results, "rate");
+    let results = measure_all(bench, proxies, workload, label)?;
+    report.record(cpu_case(label).ratio_goal(peer, goal), &results, "cpu");
+    report.record(rate_case(label), &results, "rate");
     Ok(())
+}
+
+/// Measures all rounds of a workload, and returns the figures `cpu` and `rate` of each proxy.
+pub(super) fn measure_all(
+    bench: &Bench,
+    proxies: &mut [Proxy],
+    workload: &Workload,
+    label: &str,
+) -> Result<Vec<Figures>> {
+    measure_in_turn(bench.scaled(ROUNDS), proxies, |proxy, _, figures| {
+        measure(bench, proxy, workload, figures).with_context(|| proxy.failed_at(label))
+    })
+}
+
+pub(super) fn cpu_case(label: &str) -> Case {
+    Case::cost(format!("CPU time per request: {label}"), "µs")
+}
+
+pub(super) fn rate_case(label: &str) -> Case {
+    Case::rate(format!("Throughput: {label}"), "requests/s")
 }
 
 /// Measures one round of a workload with a proxy.
 fn measure(bench: &Bench, proxy: &Proxy, workload: &Workload, figures: &mut Figures) -> Result<()> {
     let batches = workload.batches();
     let connections = [&batches[..]; CLIENTS];
-    let outcome = load::closed(proxy.port, &connections, bench.window(), || {
+    let outcome = load::closed(&proxy.load_address(), &connections, bench.window(), || {
         usage::cpu(proxy.child.pid())
     })?;
 

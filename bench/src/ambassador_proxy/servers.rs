@@ -1,11 +1,12 @@
 //! Starts the servers, and both proxies in front of them with the same configuration.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use testing::{Child, free_port};
 
+use crate::address::Address;
 use crate::figures::Subject;
 use crate::{Bench, Program, child, write_file};
 
@@ -20,6 +21,8 @@ pub(super) struct Servers {
 pub(super) struct Proxy {
     name: &'static str,
     pub(super) port: u16,
+    /// A Unix socket that gets the load in place of the port.
+    socket: Option<PathBuf>,
     pub(super) child: Child,
 }
 
@@ -61,11 +64,42 @@ impl Proxy {
     /// Starts a proxy with one pool of these servers.
     pub(super) fn start(bench: &Bench, program: &Program, servers: &Servers) -> Result<Self> {
         let port = free_port();
-        let pool = pool("bench", port, servers.redis, &servers.ports, "");
+        let pool = pool(
+            "bench",
+            &Address::Port(port),
+            servers.redis,
+            &servers.ports,
+            "",
+        );
         Ok(Self {
             name: program.name,
             port,
+            socket: None,
             child: start_proxy(bench, program, &pool, &[port])?,
+        })
+    }
+
+    /// Starts a proxy with two pools of these servers. One listens on a Unix socket, and the other on
+    /// the port, through which the keys are written.
+    pub(super) fn on_unix_socket(
+        bench: &Bench,
+        program: &Program,
+        servers: &Servers,
+    ) -> Result<Self> {
+        let port = free_port();
+        let socket = bench.dir().join(format!("{port}.sock"));
+        let mut pools = String::new();
+        for (name, address) in [
+            ("bench", Address::Socket(socket.clone())),
+            ("keys", Address::Port(port)),
+        ] {
+            pools += &pool(name, &address, servers.redis, &servers.ports, "");
+        }
+        Ok(Self {
+            name: program.name,
+            port,
+            socket: Some(socket),
+            child: start_proxy(bench, program, &pools, &[port])?,
         })
     }
 
@@ -76,6 +110,7 @@ impl Proxy {
         Ok(Self {
             name: program.name,
             port,
+            socket: None,
             child: start_proxy(bench, program, &pool, &[port])?,
         })
     }
@@ -92,8 +127,16 @@ impl Proxy {
         Ok(Self {
             name: program.name,
             port,
+            socket: None,
             child,
         })
+    }
+
+    /// The address to which the clients of a workload connect.
+    pub(super) fn load_address(&self) -> Address {
+        self.socket
+            .clone()
+            .map_or(Address::Port(self.port), Address::Socket)
     }
 
     /// Describes a failure: the workload, the proxy and the end of its log.
@@ -139,9 +182,15 @@ pub(super) fn start_proxy(
 
 /// Formats a pool of nutcracker's configuration file. Servers have names, so that each key belongs
 /// to the same server in every run, whatever the ports are.
-pub(super) fn pool(name: &str, port: u16, redis: bool, servers: &[u16], extra: &str) -> String {
+pub(super) fn pool(
+    name: &str,
+    listen: &Address,
+    redis: bool,
+    servers: &[u16],
+    extra: &str,
+) -> String {
     let mut text = format!(
-        "{name}:\n  listen: 127.0.0.1:{port}\n  hash: fnv1a_64\n  distribution: ketama\n  \
+        "{name}:\n  listen: {listen}\n  hash: fnv1a_64\n  distribution: ketama\n  \
          redis: {redis}\n  backlog: 4096\n  preconnect: true\n{extra}  servers:\n"
     );
     for (index, server) in servers.iter().enumerate() {

@@ -13,6 +13,7 @@ use testing::cache::{Load, Setting, Tally};
 use testing::{Child, Rng, Signal, free_port, http};
 
 use super::servers::{pool, start_proxy, start_server};
+use crate::address::Address;
 use crate::machine::pause;
 use crate::table::{Table, thousands};
 use crate::usage::megabytes;
@@ -59,10 +60,16 @@ pub(super) fn run(bench: &Bench, duration: Duration, report: &mut Report) -> Res
     let mut servers = start_servers(bench)?;
     let redis_port = free_port();
     let memcached_port = free_port();
-    let redis_pool = pool("redis", redis_port, true, &ports(&servers, true), FAULTS);
+    let redis_pool = pool(
+        "redis",
+        &Address::Port(redis_port),
+        true,
+        &ports(&servers, true),
+        FAULTS,
+    );
     let memcached_pool = pool(
         "memcached",
-        memcached_port,
+        &Address::Port(memcached_port),
         false,
         &ports(&servers, false),
         FAULTS,

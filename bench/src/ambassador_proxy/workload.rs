@@ -19,7 +19,7 @@ const KEYS: usize = 10_000;
 const SMALL: usize = 64;
 
 /// A kind of traffic.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Workload {
     /// Name in tables.
     pub(super) label: &'static str,

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::ETCD;
 use super::group::{ElectionLease, Group, MEMBERS, acquire, call};
+use crate::address::Address;
 use crate::comparison::Case;
 use crate::figures::{Subject, measure_in_turn};
 use crate::http::{Work, request};
@@ -39,29 +40,29 @@ struct Load {
     at_leader: bool,
 }
 
-const ORDINARY: Load = Load {
+const CONCURRENT: Load = Load {
     label: "one lease per request",
     connections: CONNECTIONS,
     per_request: 1,
     at_leader: true,
 };
 const LOADS: [Load; 4] = [
-    ORDINARY,
+    CONCURRENT,
     Load {
         label: "one lease per request to a follower",
         at_leader: false,
-        ..ORDINARY
+        ..CONCURRENT
     },
     Load {
         label: "batches of 16, sent to the Raft leader",
         per_request: MANY,
-        ..ORDINARY
+        ..CONCURRENT
     },
     // Concurrent renewals share a round of replication, so a single client is the worst case.
     Load {
         label: "a single client",
         connections: 1,
-        ..ORDINARY
+        ..CONCURRENT
     },
 ];
 
@@ -112,8 +113,8 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
 
         let mut cpu = Case::cost(format!("CPU time per renewal: {label}"), "µs");
         let mut rate = Case::rate(format!("Throughput: {label}"), "renewals/s");
-        if load == ORDINARY {
-            cpu = cpu.ratio_goal(ETCD, CPU_RATIO_MAX);
+        if load == CONCURRENT {
+            cpu = cpu.ratio_goal(ETCD, CPU_RATIO_MAX).featured_as("busy");
             rate = rate.ratio_goal(ETCD, RATE_RATIO_MIN);
         }
         report.record(cpu, &results, "cpu");
@@ -138,15 +139,14 @@ fn renew(bench: &Bench, group: &Group, load: Load, leases: &[Lease]) -> Result<O
         .map(work)
         .collect();
     let connections: Vec<&[Work]> = work.iter().map(std::slice::from_ref).collect();
-    load::closed(group.api(member), &connections, bench.window(), || {
-        group.cpu()
-    })
+    let address = Address::Port(group.api(member));
+    load::closed(&address, &connections, bench.window(), || group.cpu())
 }
 
 /// Loads a group's leader with single renewals for one round.
 pub(super) fn load_leader(bench: &Bench, group: &Group) -> Result<()> {
     let leases = acquire_leases(group, CONNECTIONS)?;
-    renew(bench, group, ORDINARY, &leases).map(drop)
+    renew(bench, group, CONCURRENT, &leases).map(drop)
 }
 
 /// Acquires elections of leader-elector, or leases of etcd.

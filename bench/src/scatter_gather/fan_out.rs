@@ -6,6 +6,7 @@ use anyhow::Result;
 
 use super::roots::{Root, Running};
 use super::{NGINX, leaves};
+use crate::address::Address;
 use crate::comparison::Case;
 use crate::figures::{Figures, measure_in_turn};
 use crate::http::{Work, request};
@@ -60,11 +61,12 @@ fn measure(bench: &Bench, root: &Running, count: usize, figures: &mut Figures) -
 
     let mut short_window = bench.window();
     short_window.measured /= 2;
-    let alone = load::closed(root.port, &[&work], short_window, || usage::cpu(pid))?;
+    let address = Address::Port(root.port);
+    let alone = load::closed(&address, &[&work], short_window, || usage::cpu(pid))?;
     figures.add("latency", alone.latency_ms());
 
     let connections = vec![&work[..]; OPEN_CALLS / count];
-    let loaded = load::closed(root.port, &connections, bench.window(), || usage::cpu(pid))?;
+    let loaded = load::closed(&address, &connections, bench.window(), || usage::cpu(pid))?;
     figures.add("cpu", loaded.cpu_us());
     figures.add_memory("memory", Memory::peak_of(pid)?);
     Ok(())
