@@ -54,9 +54,9 @@ fn line(cells: &[String], widths: &[usize]) -> String {
 }
 
 /// Formats a measured value with two or three significant digits, or without decimals if it is
-/// larger.
+/// larger or zero.
 pub(crate) fn number(value: f64) -> String {
-    if value >= 100.0 {
+    if value >= 100.0 || value == 0.0 {
         thousands(value)
     } else if value >= 10.0 {
         format!("{value:.1}")
@@ -87,6 +87,7 @@ mod tests {
     #[test]
     fn larger_numbers_have_fewer_decimals() {
         for (value, text) in [
+            (0.0, "0"),
             (0.0671, "0.067"),
             (0.876, "0.88"),
             (13.32, "13.3"),

@@ -97,6 +97,11 @@ pub(crate) fn bytes_read(pid: impl Display + Copy) -> Result<u64> {
     number(pid, "io", "rchar:")
 }
 
+/// Bytes that a process has sent to the disk, counted in whole pages.
+pub(crate) fn bytes_written_to_disk(pid: impl Display + Copy) -> Result<u64> {
+    number(pid, "io", "write_bytes:")
+}
+
 /// Converts bytes to megabytes (millions of bytes).
 pub(crate) fn megabytes(bytes: u64) -> f64 {
     bytes as f64 / 1e6

@@ -171,7 +171,7 @@ impl Group {
         Ok(())
     }
 
-    fn pids(&self) -> impl Iterator<Item = i32> {
+    pub(super) fn pids(&self) -> impl Iterator<Item = i32> {
         self.members
             .iter()
             .filter_map(|it| it.child.as_ref())
