@@ -2,10 +2,12 @@
 //!
 //! In reading order: `saver` has logs, log-sidecar and a store for them, `rclone` is a client of that
 //! store, and `rsyslog` and `fluent_bit` run the peers. The groups of measurements are `saving` (one
-//! large log), `steady` (a growing log), `many_files` (a drain of 1,000 and of 10,000 files), `memory`
-//! (following 10,100 files) and `old_archive` (a start beside two million objects).
+//! large log), `steady` (a growing log, until `levelling` says that memory is flat), `many_files` (a
+//! drain of 1,000 and of 10,000 files), `memory` (following 10,100 files) and `old_archive` (a start
+//! beside two million objects).
 
 mod fluent_bit;
+mod levelling;
 mod many_files;
 mod memory;
 mod old_archive;
@@ -31,8 +33,8 @@ pub(crate) const IMAGE: Image = Image {
     pinned: true,
     ordinary: "CPU time to compress and upload logs, per GB",
     method: "Each program compresses a web server's log with zstd, and uploads it to the same S3 \
-             store on loopback, on one core. The log is a backlog of 400 MB unless the case names a \
-             rate. rsyslog pipes its lines through `zstd -1` and `rclone rcat` with `omprog`, and \
+             store on loopback, on one core. A log with a rate grows until the memory of all programs \
+             has levelled off; the other is a backlog of 400 MB. rsyslog pipes its lines through `zstd -1` and `rclone rcat` with `omprog`, and \
              all these processes count.",
     groups: &[
         ("saving", saving::run),

@@ -40,7 +40,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         report.skip(
             fluent_bit::NAME,
             "--fluent-bit PATH",
-            "The growing log has no other peer.",
+            "The growing log has no other peer, so the backlog takes its place as the ordinary case.",
         );
     }
 
@@ -64,7 +64,8 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         Ok(())
     })?;
 
-    report.record(Case::cost(IMAGE.ordinary, "s"), &results, "cpu");
+    let cpu = Case::cost(IMAGE.ordinary, "s");
+    report.record(cpu.featured_as("backlog"), &results, "cpu");
     let elapsed = Case::cost("Elapsed time to compress and upload logs, per GB", "s");
     report.record(elapsed, &results, "elapsed");
     let memory = Case::cost("Peak resident memory while saving", "MB");

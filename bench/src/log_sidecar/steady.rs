@@ -1,7 +1,7 @@
 //! Measures the CPU time and the memory for following a log that grows at a modest rate.
 
-use std::fs::{self, File};
-use std::io::Write as _;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 use testing::{Child, Signal};
 
 use super::fluent_bit::{self, AtEnd, FluentBit};
+use super::levelling::{GROWTH_PERCENT_MAX, PERIOD_MINUTES, Samples};
 use super::saver::{Cost, Saver, start_store, write_log};
 use crate::comparison::Case;
 use crate::figures::Figures;
@@ -18,8 +19,9 @@ use crate::usage::Memory;
 use crate::{Bench, Program, Report, child};
 
 const LINES_PER_SECOND: usize = 1_000;
-/// Number of lines. The run must be longer than the minute for which lines wait for their upload.
-const LINES: usize = 120 * LINES_PER_SECOND;
+const LINES_PER_MINUTE: usize = 60 * LINES_PER_SECOND;
+/// The run ends after this many minutes, even if the memory of a process is still growing.
+const MINUTES_MAX: usize = 20;
 /// No line of the generated log is longer.
 const LINE_BYTES_MAX: usize = 256;
 /// Number of processes of each program. They take the place of rounds, because each is almost idle.
@@ -31,8 +33,7 @@ const FINISH: Duration = Duration::from_secs(3);
 struct Follower<'b> {
     child: Child,
     archive: Archive<'b>,
-    /// The memory after each second.
-    samples: Vec<Memory>,
+    samples: Samples,
 }
 
 /// The objects that a process has uploaded.
@@ -43,18 +44,10 @@ enum Archive<'b> {
 
 /// Measures all programs at the same time, with the same log.
 pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
-    let lines = bench.scaled(LINES);
-    let rate = format!("{} lines/s", thousands(LINES_PER_SECOND as f64));
-    report.note(format!(
-        "At {rate}, {} processes of each program follow the same log at the same time, for {} \
-         seconds. CPU time includes their start and their last upload.",
-        bench.scaled(PROCESSES),
-        lines / LINES_PER_SECOND
-    ));
-
+    let lines_max = bench.scaled(MINUTES_MAX) * LINES_PER_MINUTE;
+    let source = bench.dir().join("steady.source");
+    write_log(&source, lines_max * LINE_BYTES_MAX)?;
     let log = bench.dir().join("steady.log");
-    write_log(&log, lines * LINE_BYTES_MAX)?;
-    let text = fs::read_to_string(&log)?;
     let mut file = File::create(&log)?;
     let (_store, port) = start_store(bench)?;
 
@@ -68,15 +61,8 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     }
 
     let start = Instant::now();
-    let mut due = start;
-    for (number, line) in (1..=lines).zip(text.split_inclusive('\n')) {
-        due += Duration::from_secs(1) / LINES_PER_SECOND as u32;
-        pause(due.saturating_duration_since(Instant::now()));
-        file.write_all(line.as_bytes())?;
-        if number.is_multiple_of(LINES_PER_SECOND) {
-            followers.iter_mut().try_for_each(Follower::sample)?;
-        }
-    }
+    let lines = grow(&mut file, &source, lines_max, &mut followers)?;
+    report.note(method(bench, lines, &followers));
     pause(FINISH);
 
     let mut results: Vec<Figures> = programs.iter().map(|it| Figures::of(it.name)).collect();
@@ -87,7 +73,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
             .with_context(|| format!("cannot stop {}", figures.program))?;
         figures.add("cpu", cost.cpu.as_secs_f64() * 1e6 / lines as f64);
         figures.add_memory("peak", cost.peak_memory);
-        figures.add_memory("median", follower.median_memory());
+        figures.add_memory("level", follower.samples.level());
     }
     for follower in &followers {
         match &follower.archive {
@@ -96,16 +82,74 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         }
     }
 
-    for (name, figure, unit) in [
-        ("cpu", "CPU time per line", "µs"),
-        ("median", "Median resident memory", "MB"),
-        ("peak", "Peak resident memory", "MB"),
-    ] {
-        let case =
-            Case::cost(format!("{figure} at {rate}"), unit).ratio_goal(fluent_bit::NAME, 1.0);
-        report.record(case.featured_as("steady"), &results, name);
-    }
+    record(report, &results);
     Ok(())
+}
+
+/// Copies lines from `source` to the log at a steady rate, until the first whole minute at which the
+/// memory of all followers has levelled off. Returns the number of lines.
+fn grow(
+    log: &mut File,
+    source: &Path,
+    lines_max: usize,
+    followers: &mut [Follower<'_>],
+) -> Result<usize> {
+    let source = BufReader::new(File::open(source)?);
+    let mut due = Instant::now();
+    for (number, line) in (1..=lines_max).zip(source.lines()) {
+        due += Duration::from_secs(1) / LINES_PER_SECOND as u32;
+        pause(due.saturating_duration_since(Instant::now()));
+        log.write_all((line? + "\n").as_bytes())?;
+
+        if number.is_multiple_of(LINES_PER_SECOND) {
+            followers.iter_mut().try_for_each(Follower::sample)?;
+        }
+        if number.is_multiple_of(LINES_PER_MINUTE) && have_levelled_off(followers) {
+            return Ok(number);
+        }
+    }
+    Ok(lines_max)
+}
+
+fn have_levelled_off(followers: &[Follower<'_>]) -> bool {
+    followers.iter().all(|it| it.samples.has_levelled_off())
+}
+
+/// Describes a run of this many lines.
+fn method(bench: &Bench, lines: usize, followers: &[Follower<'_>]) -> String {
+    let growth = if have_levelled_off(followers) {
+        "In no process was it"
+    } else {
+        "**Memory had not levelled off:** in some process it was"
+    };
+    format!(
+        "At {}, {} processes of each program followed the same log at the same time, for {} minutes. \
+         CPU time includes their start and their last upload. Steady memory is the median of the last \
+         {PERIOD_MINUTES} minutes. {growth} more than {GROWTH_PERCENT_MAX} % above that of the \
+         {PERIOD_MINUTES} minutes before.",
+        rate(),
+        bench.scaled(PROCESSES),
+        lines / LINES_PER_MINUTE
+    )
+}
+
+fn record(report: &mut Report, results: &[Figures]) {
+    let case = |figure: &str, unit| {
+        Case::cost(format!("{figure} at {}", rate()), unit).ratio_goal(fluent_bit::NAME, 1.0)
+    };
+    let cpu = case("CPU time per line", "µs");
+    if results.len() > 1 {
+        report.ordinary = Some(cpu.label.clone());
+    }
+    report.record(cpu, results, "cpu");
+    let level = case("Steady resident memory", "MB");
+    report.record(level.also_ordinary(), results, "level");
+    let peak = case("Peak resident memory", "MB");
+    report.record(peak.featured_as("steady"), results, "peak");
+}
+
+fn rate() -> String {
+    format!("{} lines/s", thousands(LINES_PER_SECOND as f64))
 }
 
 impl<'b> Follower<'b> {
@@ -121,7 +165,7 @@ impl<'b> Follower<'b> {
         Ok(Self {
             child,
             archive,
-            samples: Vec::new(),
+            samples: Samples::default(),
         })
     }
 
@@ -129,10 +173,5 @@ impl<'b> Follower<'b> {
         child::ensure_running(&mut self.child)?;
         self.samples.push(Memory::of(self.child.pid())?);
         Ok(())
-    }
-
-    fn median_memory(&mut self) -> Memory {
-        self.samples.sort_by_key(|memory| memory.resident);
-        self.samples[self.samples.len() / 2]
     }
 }
