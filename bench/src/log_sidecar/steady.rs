@@ -1,5 +1,6 @@
 //! Measures the CPU time and the memory for following a log that grows at a modest rate.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
@@ -9,7 +10,7 @@ use anyhow::{Context, Result};
 use testing::{Child, Signal};
 
 use super::fluent_bit::{self, AtEnd, FluentBit};
-use super::levelling::{GROWTH_PERCENT_MAX, PERIOD_MINUTES, Samples};
+use super::levelling::{GROWTH_PERCENT_MAX, PERIOD_MINUTES, Samples, has_levelled_off};
 use super::saver::{Cost, Saver, start_store, write_log};
 use crate::comparison::Case;
 use crate::figures::Figures;
@@ -20,8 +21,8 @@ use crate::{Bench, Program, Report, child};
 
 const LINES_PER_SECOND: usize = 1_000;
 const LINES_PER_MINUTE: usize = 60 * LINES_PER_SECOND;
-/// The run ends after this many minutes, even if the memory of a process is still growing.
-const MINUTES_MAX: usize = 20;
+/// The run ends after this many minutes, even if the memory of a program is still growing.
+const MINUTES_MAX: usize = 45;
 /// No line of the generated log is longer.
 const LINE_BYTES_MAX: usize = 256;
 /// Number of processes of each program. They take the place of rounds, because each is almost idle.
@@ -31,6 +32,7 @@ const FINISH: Duration = Duration::from_secs(3);
 
 /// A process that follows the log.
 struct Follower<'b> {
+    program: &'static str,
     child: Child,
     archive: Archive<'b>,
     samples: Samples,
@@ -87,7 +89,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
 }
 
 /// Copies lines from `source` to the log at a steady rate, until the first whole minute at which the
-/// memory of all followers has levelled off. Returns the number of lines.
+/// memory of all programs has levelled off. Returns the number of lines.
 fn grow(
     log: &mut File,
     source: &Path,
@@ -104,23 +106,32 @@ fn grow(
         if number.is_multiple_of(LINES_PER_SECOND) {
             followers.iter_mut().try_for_each(Follower::sample)?;
         }
-        if number.is_multiple_of(LINES_PER_MINUTE) && have_levelled_off(followers) {
+        if number.is_multiple_of(LINES_PER_MINUTE) && still_growing(followers).is_empty() {
             return Ok(number);
         }
     }
     Ok(lines_max)
 }
 
-fn have_levelled_off(followers: &[Follower<'_>]) -> bool {
-    followers.iter().all(|it| it.samples.has_levelled_off())
+/// The names of the programs whose memory has not levelled off.
+fn still_growing(followers: &[Follower<'_>]) -> Vec<&'static str> {
+    let mut programs: BTreeMap<&str, Vec<&Samples>> = BTreeMap::new();
+    for follower in followers {
+        let processes = programs.entry(follower.program).or_default();
+        processes.push(&follower.samples);
+    }
+    programs.retain(|_, processes| !has_levelled_off(processes));
+    programs.into_keys().collect()
 }
 
 /// Describes a run of this many lines.
 fn method(bench: &Bench, lines: usize, followers: &[Follower<'_>]) -> String {
-    let growth = if have_levelled_off(followers) {
-        "In no process was it"
+    let growing = still_growing(followers);
+    let growth = if growing.is_empty() {
+        "For no program was it".to_owned()
     } else {
-        "**Memory had not levelled off:** in some process it was"
+        let names = growing.join(" and ");
+        format!("**Memory had not levelled off:** for {names} it was")
     };
     format!(
         "At {}, {} processes of each program followed the same log at the same time, for {} minutes. \
@@ -163,6 +174,7 @@ impl<'b> Follower<'b> {
             (peer.start(bench, program), Archive::FluentBit(peer))
         };
         Ok(Self {
+            program: program.name,
             child,
             archive,
             samples: Samples::default(),
