@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -71,10 +72,12 @@ fn read_all(root: &Path, dir: &Path, files: &mut BTreeMap<String, String>) {
             .unwrap()
             .to_string_lossy()
             .into_owned();
-        files.insert(
-            name,
-            String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned(),
-        );
+        let content = match fs::read(&path) {
+            // Tests poll directories in which files are renamed and deleted.
+            Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => continue,
+            other => other.unwrap(),
+        };
+        files.insert(name, String::from_utf8_lossy(&content).into_owned());
     }
 }
 

@@ -59,8 +59,11 @@ fn a_file_that_is_renamed_during_an_upload_is_submitted_under_its_new_name() {
             let _ = fs::rename(dir.join("7"), dir.join("renamed"));
         }
     });
+    // A listing during the rename can lack both names.
+    wait::until("the new name has an output", || {
+        served.dir.path("out/renamed").exists()
+    });
     until_copied(&served);
-    assert!(served.dir.path("out/renamed").exists());
 }
 
 #[test]
