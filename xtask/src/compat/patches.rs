@@ -1,6 +1,7 @@
 //! Edits the comparisons of the released tests, so that they accept longer lists of valid keys. A reworded message
 //! is replaced in its record, so that the other messages there still count.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -15,8 +16,7 @@ struct Patch {
     new: &'static str,
 }
 
-/// At most one for each file.
-const PATCHES: [Patch; 4] = [
+const PATCHES: [Patch; 5] = [
     Patch {
         file: "crates/testing/src/lib.rs",
         old: "pub mod config_errors;",
@@ -32,6 +32,12 @@ const PATCHES: [Patch; 4] = [
         old: "expected.assert_eq(&ran(&config,",
         new: "(|text: &str| expected.assert_eq(&testing::longer_lists::shorten(text, expected.data())))(&ran(&config,",
     },
+    // `-h` leaves out the flags that the proxy accepts and ignores.
+    Patch {
+        file: "images/ambassador-proxy/tests/it/cli.rs",
+        old: r#"let help = run("-h","#,
+        new: r#"let help = run("--help","#,
+    },
     Patch {
         file: "images/metrics-adapter/tests/it/cli.rs",
         old: "found.contains(warning)",
@@ -41,14 +47,8 @@ const PATCHES: [Patch; 4] = [
 
 /// Patches the unpacked sources of a commit. They may have been patched before.
 pub(super) fn apply(commit: &str, source: &Path) -> Result<()> {
-    for Patch { file, old, new } in PATCHES {
-        let released = output_of("git", &["show", &format!("{commit}:{file}")])?;
-        ensure!(
-            released.contains(old),
-            "{file} of {commit} does not contain `{old}`; adapt the patch in {}",
-            file!()
-        );
-        write_if_changed(&source.join(file), &released.replace(old, new))?;
+    for file in BTreeSet::from(PATCHES.map(|patch| patch.file)) {
+        write_if_changed(&source.join(file), &patched(commit, file)?)?;
     }
     // The released driver of the browser loses a click if the page moves meanwhile. The driver asserts nothing
     // about the product that today's does not.
@@ -57,6 +57,20 @@ pub(super) fn apply(commit: &str, source: &Path) -> Result<()> {
 
     let module = source.join("crates/testing/src/longer_lists.rs");
     write_if_changed(&module, include_str!("longer_lists.rs"))
+}
+
+/// The text of a released file, with all of its patches.
+fn patched(commit: &str, file: &str) -> Result<String> {
+    let mut text = output_of("git", &["show", &format!("{commit}:{file}")])?;
+    for Patch { old, new, .. } in PATCHES.iter().filter(|patch| patch.file == file) {
+        ensure!(
+            text.contains(old),
+            "{file} of {commit} does not contain `{old}`; adapt the patch in {}",
+            file!()
+        );
+        text = text.replace(old, new);
+    }
+    Ok(text)
 }
 
 /// A new modification time would make cargo build all tests again.
