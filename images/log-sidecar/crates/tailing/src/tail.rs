@@ -31,6 +31,7 @@ mod ignored;
 mod incidents;
 mod indexed;
 mod inventory;
+mod listing;
 mod lists;
 mod log;
 mod lookup;

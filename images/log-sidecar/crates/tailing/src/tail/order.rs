@@ -3,13 +3,17 @@
 //! A file gets its number when it is first seen with content. With `copytruncate`, that content may be gone before it
 //! is read: it is in the copy then, and the file gets later lines. So the copy and the file exchange their numbers.
 //! A number cannot change after the first upload, so that upload waits for a search that would find such a copy.
+//!
+//! A file that is compressed before it can be opened leaves its number to the archive.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::inventory::Inventory;
 use super::log::{Log, State};
 use super::lookup::View;
-use super::names::{file_name, is_copy_name};
+use super::names::{file_name, is_copy_name, may_be_archive_of};
+use super::owners::Owners;
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Slot};
 use crate::disk::{Disk, File, Found, Inode, Stat, has_compressed_extension};
@@ -52,6 +56,33 @@ impl<F: File> Inventory<F> {
                 followed.has_vague_time || !followed.stat.is_as_written(searched_stat);
         }
     }
+}
+
+/// Gives the number of each vanished original to the first of its possible archives that is still free. `found` is
+/// sorted by age.
+pub(super) fn inherited_sequences<F>(
+    originals: impl Iterator<Item = UnidentifiedFile<F>>,
+    found: &[Found],
+    owners: &Owners,
+) -> BTreeMap<Inode, u32> {
+    let mut numbered: Vec<(u32, Found)> = originals
+        .filter_map(|it| Some((it.sequence?, it.found)))
+        .collect();
+    numbered.sort_by_key(|(sequence, _)| *sequence);
+
+    let mut inherited = BTreeMap::new();
+    for (sequence, original) in numbered {
+        let is_free = |inode| !owners.is_owned(inode) && !inherited.contains_key(&inode);
+        let archive = found.iter().find(|it| {
+            it.stream == original.stream
+                && may_be_archive_of(&original, it)
+                && is_free(it.stat.inode)
+        });
+        if let Some(archive) = archive {
+            inherited.insert(archive.stat.inode, sequence);
+        }
+    }
+    inherited
 }
 
 /// The log whose lines may be later than those of its copy, although its number is lower.

@@ -16,6 +16,7 @@ use super::indexed::List;
 use super::log::{Event, Log, State};
 use super::names::{dir_of, file_name};
 use super::neighbours::is_at;
+use super::order::inherited_sequences;
 use super::{Now, Slot, Tail, retention};
 use crate::disk::{Disk, Found, Inode, Neighbour, has_compressed_extension};
 use crate::generation::Cause;
@@ -36,17 +37,11 @@ impl<D: Disk> Tail<D> {
                 log.upload.awaits_search = false;
             }
         }
-        let (mut found, unread) = self.disk.find();
-        self.unread = unread.into_iter().collect();
+        let mut found = self.list_files();
         // Oldest files first, and an original before its copy, which is younger.
         found.sort_by_cached_key(|found| (found.stat.modified_at, found.stat.inode.born_at));
         let inodes: BTreeSet<Inode> = found.iter().map(|found| found.stat.inode).collect();
-        let is_archived = |inode: &Inode, file: &_| {
-            !inodes.contains(inode) && retention::was_archived_unopened(*inode, file, &found)
-        };
-        for inode in self.known.unidentified.select(is_archived) {
-            self.known.unidentified.remove(&inode);
-        }
+        let inherited = self.forget_archived_files(&found, &inodes);
         // At the start all files are new, and a list that grows would take twice the memory.
         let mut new_files =
             Vec::with_capacity(found.len().saturating_sub(self.known.owners.file_count()));
@@ -73,7 +68,8 @@ impl<D: Disk> Tail<D> {
             }) {
                 continue;
             }
-            let mut sequence = unidentified.and_then(|it| it.sequence);
+            let own = unidentified.and_then(|it| it.sequence);
+            let mut sequence = own.into_iter().chain(inherited.get(&inode).copied()).min();
             if sequence.is_none() && found.stat.size > 0 {
                 // A compressed copy takes a while to identify, and its original may be uploaded meanwhile.
                 let next = self.sequences.next(&found.stream);
@@ -113,6 +109,10 @@ impl<D: Disk> Tail<D> {
         self.check_unidentified(now);
         for (found, sequence) in new_files {
             self.scans.note_checked(found.stat.inode);
+            // An archive whose original has vanished just now begins no log before the next scan gives it that number.
+            let may_inherit =
+                self.scans.is_requested() && has_compressed_extension(file_name(&found.path));
+            self.scans.replace_current(!may_inherit);
             self.add_unidentified(found, sequence, now);
         }
         let are_moving = self.scans.end_identifying(earlier_request);
@@ -129,6 +129,22 @@ impl<D: Disk> Tail<D> {
         self.plan_uploads(now);
         self.known.reschedule(|it| it.has_scanned = true);
         self.scans.finish();
+    }
+
+    /// Forgets the files that were compressed before they could be opened. Returns their sequence numbers, by the inodes
+    /// of the archives that inherit them.
+    fn forget_archived_files(
+        &mut self,
+        found: &[Found],
+        inodes: &BTreeSet<Inode>,
+    ) -> BTreeMap<Inode, u32> {
+        let is_archived = |inode: &Inode, file: &_| {
+            !inodes.contains(inode) && retention::was_archived_unopened(*inode, file, found)
+        };
+        let files = &mut self.known.unidentified;
+        let archived = files.select(is_archived);
+        let originals = archived.iter().filter_map(|inode| files.remove(inode));
+        inherited_sequences(originals, found, &self.known.owners)
     }
 
     /// Checks the unidentified files that the scan has not found, and forgets those that `retention` gives up.

@@ -7,6 +7,7 @@ mod copytruncate;
 mod full_volume;
 mod growth;
 mod line_ends;
+mod renames;
 pub(super) mod scene;
 mod shred;
 
@@ -254,7 +255,7 @@ fn policy(delete_after: Option<Duration>) -> Policy {
     }
 }
 
-fn tail(files: &Files, delete_after: Option<Duration>) -> Tail<Files> {
+fn tail<D: Disk + Clone>(files: &D, delete_after: Option<Duration>) -> Tail<D> {
     let journal = Arc::new(Journal::new(Box::new(NullMedium), std::iter::empty()));
     Tail::new(
         files.clone(),
@@ -266,7 +267,7 @@ fn tail(files: &Files, delete_after: Option<Duration>) -> Tail<Files> {
 }
 
 /// Looks for files and saves what is due.
-fn save(tail: &mut Tail<Files>, store: &Objects, now: Now) {
+fn save<D: Disk>(tail: &mut Tail<D>, store: &Objects, now: Now) {
     tail.scan(now);
     upload(tail, store, now);
 }
@@ -295,6 +296,20 @@ fn upload<D: Disk>(tail: &mut Tail<D>, store: &Objects, now: Now) {
         let outcome = saver.save(&job.part, now.wall);
         tail.finished(job.slot, outcome, now);
     }
+}
+
+/// The content of the store, in the order in which `restore` and `cat` give it.
+fn restored(store: &Objects) -> String {
+    let mut parts = BTreeMap::new();
+    for object in store.0.lock().iter() {
+        if let Some(label) = Label::parse(object) {
+            let mut text = String::new();
+            let mut content = Compression::Zstd.decompress(&object[..]).unwrap();
+            content.read_to_string(&mut text).unwrap();
+            parts.insert((label.origin.sequence, label.start), text);
+        }
+    }
+    parts.into_values().collect()
 }
 
 /// All lines in the store, sorted.

@@ -114,7 +114,8 @@ fn a_file_that_vanishes_before_it_is_opened_is_lost_unless_it_was_compressed() {
             files.write("a.log.1.gz", "line\n", archive_ms);
             files.0.lock().unlinked.push("/logs/a.log".into());
         };
-        files.0.lock().interference = Some((1, Box::new(rotate)));
+        // The scan lists a new file twice, and then opens it.
+        files.0.lock().interference = Some((2, Box::new(rotate)));
         (1..4).for_each(|second| tail.scan(at(second)));
         assert_eq!(tail.lost(Cause::Gone), lost_bytes);
     }

@@ -40,20 +40,6 @@ fn truncate(files: &Files) {
     text.clear();
 }
 
-/// The content of the store, in the order in which `restore` and `cat` give it.
-fn restored(store: &Objects) -> String {
-    let mut parts = BTreeMap::new();
-    for object in store.0.lock().iter() {
-        if let Some(label) = Label::parse(object) {
-            let mut text = String::new();
-            let mut content = Compression::Zstd.decompress(&object[..]).unwrap();
-            content.read_to_string(&mut text).unwrap();
-            parts.insert((label.origin.sequence, label.start), text);
-        }
-    }
-    parts.into_values().collect()
-}
-
 /// Lets log-sidecar know the log as the case specifies. Returns the lines that were written for that.
 fn prepare(known: Known, files: &Files, tail: &mut Tail<Files>, store: &Objects) -> &'static str {
     match known {
