@@ -131,7 +131,9 @@ fn opens_all_sections(browser: &mut Browser) {
         until_text(browser, section, text);
     }
     browser.click(&by_id("take-stacks"));
-    until_text(browser, "stacks", "management::");
+    until_text(browser, "stacks", "management (");
+    // An optimised build can inline each of our functions, but not the one at which libc starts a thread.
+    until_text(browser, "stacks", "thread_start");
 }
 
 /// Ends with a preempted process, because the reason of a preemption is a free text that every image logs.
