@@ -1,5 +1,5 @@
 //! Edits the comparisons of the released tests, so that they accept longer lists of valid keys. A reworded message
-//! is replaced in its record, so that the other messages there still count.
+//! is replaced in its record, so that the other messages there still count. A race in a test's setup is removed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,7 +16,7 @@ struct Patch {
     new: &'static str,
 }
 
-const PATCHES: [Patch; 5] = [
+const PATCHES: [Patch; 6] = [
     Patch {
         file: "crates/testing/src/lib.rs",
         old: "pub mod config_errors;",
@@ -42,6 +42,18 @@ const PATCHES: [Patch; 5] = [
         file: "images/metrics-adapter/tests/it/cli.rs",
         old: "found.contains(warning)",
         new: "testing::longer_lists::shorten(found, warning).contains(warning)",
+    },
+    // All names have the same records, so in a shared process a route can find the server of another route.
+    Patch {
+        file: "images/scatter-gather/tests/it/rollout.rs",
+        old: r#"names.set_hosts(&[("new.test", server.address.port())]);"#,
+        new: r#"names.set_hosts(&[("refusing.test", free_port()), ("silent.test", silent_port)]);
+        let route = routes.into_iter().find(|route| route.contains(path)).unwrap();
+        let root = Root::start_as(&[route], &[], |command| names.used_by(&command));
+        wait::until("the route knows the old addresses", || {
+            root.child.log().join("\n").contains(&format!("127.0.0.1:{silent_port}"))
+        });
+        names.set_hosts(&[("new.test", server.address.port())]);"#,
     },
 ];
 

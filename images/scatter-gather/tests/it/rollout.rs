@@ -29,32 +29,32 @@ fn the_first_request_after_a_move_reaches_the_new_address() {
     let _backlog = fill_backlog(&silent);
     let silent_port = silent.local_addr().unwrap().port();
     names.set_addresses(&[Ipv4Addr::LOCALHOST]);
-    names.set_hosts(&[("refusing.test", free_port()), ("silent.test", silent_port)]);
 
     let server = leaf();
-    let [first, second, third] = [1, 2, 3].map(|it| format!("url: 'http://_moved{it}._tcp.test/'"));
-    let fixed = format!("url: 'http://{}/'", server.address);
-    let routes = [
-        format!("path: /leaf, shards: 2, leaf: {{{first}}}, merge: first"),
-        format!("path: /merge, shards: 1, leaf: {{{fixed}}}, merge: {{{second}}}"),
-        format!("path: /stream, shards: 1, leaf: {{{fixed}}}, merge: {{{third}, format: ndjson}}"),
-    ];
-    let routes = routes.each_ref().map(String::as_str);
-    let root = Root::start_as(&routes, &[], |command| names.used_by(&command));
-    wait::until("all routes know the old addresses", || {
-        let log = root.child.log().join("\n");
-        log.matches(&format!("127.0.0.1:{silent_port}")).count() >= routes.len()
-    });
-
     let stream_server = lines(Arc::default());
-    for (path, server) in [
-        ("/leaf", &server),
-        ("/merge", &server),
-        ("/stream", &stream_server),
+    let moved = "url: 'http://_moved._tcp.test/'";
+    let fixed = format!("url: 'http://{}/'", server.address);
+    let leaves = format!("path: /, shards: 2, leaf: {{{moved}}}, merge: first");
+    let merge = format!("path: /, shards: 1, leaf: {{{fixed}}}, merge: {{{moved}}}");
+    let stream =
+        format!("path: /, shards: 1, leaf: {{{fixed}}}, merge: {{{moved}, format: ndjson}}");
+
+    // All names have the same records. In a shared process, a route could find the server of another route.
+    for (route, server) in [
+        (leaves, &server),
+        (merge, &server),
+        (stream, &stream_server),
     ] {
+        names.set_hosts(&[("refusing.test", free_port()), ("silent.test", silent_port)]);
+        let root = Root::start_as(&[&route], &[], |command| names.used_by(&command));
+        wait::until("the route knows the old addresses", || {
+            let log = root.child.log().join("\n");
+            log.contains(&format!("127.0.0.1:{silent_port}"))
+        });
+
         names.set_hosts(&[("new.test", server.address.port())]);
-        let response = root.get(path);
-        assert_eq!(response.status, 200, "{path}: {}", response.text());
+        let response = root.get("/");
+        assert_eq!(response.status, 200, "{route}: {}", response.text());
     }
 }
 
