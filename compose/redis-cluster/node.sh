@@ -35,6 +35,17 @@ find_lost_nodes() {
     done
 }
 
+# A replica that hears of its primary's new address from a third node keeps replicating from the old one.
+follow_primary() {
+    source=$(cli info replication | tr -d '\r' | sed -n 's/^master_host://p')
+    [ -n "$source" ] || return
+    nodes=$(cli cluster nodes)
+    primary=$(echo "$nodes" | awk '/myself/ { print $4 }')
+    if echo "$nodes" | grep "^$primary " | grep -Ev 'fail|noaddr' | grep -Fqv " $source:"; then
+        cli cluster replicate "$primary" >/dev/null
+    fi
+}
+
 maintain_cluster() {
     until cli -e ping >/dev/null 2>&1; do sleep 0.2; done
     if [ "$(uname -n)" = redis-0 ]; then
@@ -42,6 +53,7 @@ maintain_cluster() {
     fi
     while true; do
         find_lost_nodes
+        follow_primary
         sleep 3
     done
 }

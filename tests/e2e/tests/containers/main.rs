@@ -18,6 +18,7 @@ mod management;
 mod manual;
 mod metrics;
 mod monitoring;
+mod moved_primary;
 mod overload;
 mod podman;
 mod redis_cluster;

@@ -10,6 +10,11 @@ fn the_commands_of_its_guide_do_what_they_promise() {
 }
 
 #[test]
+fn a_replica_follows_its_primary_to_a_new_address() -> Result<()> {
+    crate::moved_primary::check("workqueue-redis", &["cluster"], &["redis-cli"])
+}
+
+#[test]
 fn every_word_is_counted_once_while_servers_fail_and_workers_come_and_go() {
     let recipe = WorkQueueOnRedis::start().unwrap_or_else(|error| panic!("{error:#}"));
     break_and_check(&recipe)
