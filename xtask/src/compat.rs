@@ -21,7 +21,7 @@ use crate::process::chosen_images;
 use crate::steps::Steps;
 use crate::{dist, setup};
 
-const LAST_RELEASE: &str = "8f1e6d0d";
+const LAST_RELEASE: &str = "c8a1fb66";
 /// leader-elector can be upgraded from this commit too.
 const FIRST_RELEASE: &str = "e882618";
 const ELECTOR: &str = "leader-elector";

@@ -1,5 +1,5 @@
 //! Edits the comparisons of the released tests, so that they accept longer lists of valid keys. A reworded message
-//! is replaced in its record, so that the other messages there still count. A race in a test's setup is removed.
+//! is replaced in its record, so that the other messages there still count.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,7 +16,7 @@ struct Patch {
     new: &'static str,
 }
 
-const PATCHES: [Patch; 6] = [
+const PATCHES: [Patch; 4] = [
     Patch {
         file: "crates/testing/src/lib.rs",
         old: "pub mod config_errors;",
@@ -32,28 +32,10 @@ const PATCHES: [Patch; 6] = [
         old: "expected.assert_eq(&ran(&config,",
         new: "(|text: &str| expected.assert_eq(&testing::longer_lists::shorten(text, expected.data())))(&ran(&config,",
     },
-    // `-h` leaves out the flags that the proxy accepts and ignores.
-    Patch {
-        file: "images/ambassador-proxy/tests/it/cli.rs",
-        old: r#"let help = run("-h","#,
-        new: r#"let help = run("--help","#,
-    },
     Patch {
         file: "images/metrics-adapter/tests/it/cli.rs",
         old: "found.contains(warning)",
         new: "testing::longer_lists::shorten(found, warning).contains(warning)",
-    },
-    // All names have the same records, so in a shared process a route can find the server of another route.
-    Patch {
-        file: "images/scatter-gather/tests/it/rollout.rs",
-        old: r#"names.set_hosts(&[("new.test", server.address.port())]);"#,
-        new: r#"names.set_hosts(&[("refusing.test", free_port()), ("silent.test", silent_port)]);
-        let route = routes.into_iter().find(|route| route.contains(path)).unwrap();
-        let root = Root::start_as(&[route], &[], |command| names.used_by(&command));
-        wait::until("the route knows the old addresses", || {
-            root.child.log().join("\n").contains(&format!("127.0.0.1:{silent_port}"))
-        });
-        names.set_hosts(&[("new.test", server.address.port())]);"#,
     },
 ];
 
@@ -62,10 +44,6 @@ pub(super) fn apply(commit: &str, source: &Path) -> Result<()> {
     for file in BTreeSet::from(PATCHES.map(|patch| patch.file)) {
         write_if_changed(&source.join(file), &patched(commit, file)?)?;
     }
-    // The released driver of the browser loses a click if the page moves meanwhile. The driver asserts nothing
-    // about the product that today's does not.
-    let driver = "crates/testing/src/chromium.rs";
-    write_if_changed(&source.join(driver), &fs::read_to_string(driver)?)?;
 
     let module = source.join("crates/testing/src/longer_lists.rs");
     write_if_changed(&module, include_str!("longer_lists.rs"))

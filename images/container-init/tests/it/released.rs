@@ -10,4 +10,5 @@ testing::released!(
     saved_state_in_88e3810: "88e3810/saved-state",
     unread_states_in_88e3810: "88e3810/unread-states",
     saved_state_in_8f1e6d0: "8f1e6d0/saved-state",
+    skipped_save_in_c8a1fb6: "c8a1fb6/skipped-save",
 );

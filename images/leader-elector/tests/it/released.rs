@@ -22,4 +22,5 @@ testing::released!(
     single_killed_in_88e3810: "88e3810/single-killed",
     exec_killed_in_8f1e6d0: "8f1e6d0/exec-killed",
     recovered_with_old_majority_in_8f1e6d0: "8f1e6d0/recovered-with-old-majority",
+    granted_from_queue_killed_in_c8a1fb6: "c8a1fb6/granted-from-queue-killed",
 );

@@ -42,4 +42,5 @@ testing::released!(
     time_format_gzip_no_journal_in_88e3810: "88e3810/time-format-gzip-no-journal",
     time_format_killed_in_88e3810: "88e3810/time-format-killed",
     repeated_hour_killed_in_8f1e6d0: "8f1e6d0/repeated-hour-killed",
+    full_volume_killed_in_c8a1fb6: "c8a1fb6/full-volume-killed",
 );

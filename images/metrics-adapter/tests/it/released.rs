@@ -7,4 +7,5 @@ testing::released!(
     saved_state_in_224771a: "224771a/saved-state",
     saved_state_in_88e3810: "88e3810/saved-state",
     saved_state_in_8f1e6d0: "8f1e6d0/saved-state",
+    outdated_state_in_c8a1fb6: "c8a1fb6/outdated-state",
 );

@@ -39,4 +39,7 @@ testing::released!(
     full_disk_redis_killed_in_8f1e6d0: "8f1e6d0/full-disk-redis-killed",
     mixed_routes_export_in_8f1e6d0: "8f1e6d0/mixed-routes-export",
     mixed_routes_killed_in_8f1e6d0: "8f1e6d0/mixed-routes-killed",
+    expired_input_killed_in_c8a1fb6: "c8a1fb6/expired-input-killed",
+    imported_adopted_redis_killed_in_c8a1fb6: "c8a1fb6/imported-adopted-redis-killed",
+    imported_twice_killed_in_c8a1fb6: "c8a1fb6/imported-twice-killed",
 );
