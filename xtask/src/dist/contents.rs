@@ -100,7 +100,8 @@ impl Contents {
             for path in ["shared-logs/logs", "shared-logs/var/lib/log-sidecar"] {
                 let dir = self.dir.join(path);
                 self.create_dir(&dir)?;
-                set_mode(&dir, 0o1777)?;
+                // With the sticky bit, `fs.protected_regular` would keep even root from opening another user's log.
+                set_mode(&dir, 0o777)?;
             }
         }
         Ok(missing)

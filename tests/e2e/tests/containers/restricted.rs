@@ -94,3 +94,26 @@ fn curl(process: &str, method: &str, port: u16, path: &str) -> Result<String> {
     ensure!(output.status.success(), "{method} {path}: {error}");
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
+
+/// With `fs.protected_regular`, which systemd sets, a sticky directory keeps a user from opening another one's file.
+#[test]
+fn no_image_has_a_sticky_directory() -> Result<()> {
+    for (image, _) in IMAGES {
+        let name = format!("{image}:{}", env!("CARGO_PKG_VERSION"));
+        let id = docker(&["create", "--network=none", &name])?;
+        let mut export = Command::new("sh");
+        let listing = export
+            .args(["-c", r#"docker export "$0" | tar --list --verbose"#, &id])
+            .output();
+        docker(&["rm", "--volumes", &id])?;
+
+        let listing = String::from_utf8(listing?.stdout)?;
+        ensure!(listing.contains(image), "{image} has no binary: {listing}");
+        for line in listing.lines() {
+            // Docker adds /dev/shm to every container.
+            let is_sticky = matches!(line.as_bytes().get(9), Some(b't' | b'T'));
+            ensure!(!is_sticky || line.contains(" dev/"), "{image}: {line}");
+        }
+    }
+    Ok(())
+}

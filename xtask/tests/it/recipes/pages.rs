@@ -57,7 +57,7 @@ fn the_page_on_kubernetes_adds_two_sidecars_to_its_deployment() {
     assert_eq!(names, BTreeSet::from(expected));
 }
 
-/// The image of log-sidecar gives a new volume the mode 1777.
+/// The image of log-sidecar gives a new volume the mode 0777.
 #[test]
 fn logrotate_accepts_the_log_volume_with_the_configuration_of_the_page_on_compose() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -70,7 +70,7 @@ fn logrotate_accepts_the_log_volume_with_the_configuration_of_the_page_on_compos
 
     let volume = dir.join("logs");
     fs::create_dir(&volume).expect("a directory");
-    fs::set_permissions(&volume, fs::Permissions::from_mode(0o1777)).expect("a mode");
+    fs::set_permissions(&volume, fs::Permissions::from_mode(0o777)).expect("a mode");
     fs::write(volume.join("app.log"), "a line\n").expect("a file");
 
     let page = read("docs/compose.md");
