@@ -180,7 +180,11 @@ impl TrafficSource for Workers {
         let mut addresses = HashMap::new();
         for pool in self.pools() {
             let listen = &pool.conf.listen;
-            addresses.extend(pool.bound_address.map(|it| (listen.to_string(), it)));
+            addresses.extend(
+                pool.bound_addresses
+                    .iter()
+                    .map(|&it| (listen.to_string(), it)),
+            );
             for (server, link) in pool.servers() {
                 addresses.extend(link.resolved().map(|it| (server.address.to_string(), it)));
             }

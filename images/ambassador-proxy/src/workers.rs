@@ -26,7 +26,7 @@ pub(crate) struct ServedPool {
     /// The pool with the servers that get requests.
     pub conf: Arc<PoolConfig>,
     /// The IP address and port on which the pool listens. `None` for a Unix socket.
-    pub bound_address: Option<SocketAddr>,
+    pub bound_addresses: Vec<SocketAddr>,
     /// Which servers are ejected.
     pub health: Arc<PoolHealth>,
     /// The link to each server, in the order of the configuration.
@@ -309,7 +309,10 @@ impl Workers {
             let old = state.pools.iter().find(|old| old.conf.name == *name);
             let mut pool = ServedPool::new(source, old, workers);
             if let Some(listeners) = listeners {
-                pool.bound_address = listeners.first().and_then(Listener::address);
+                pool.bound_addresses = listeners
+                    .first()
+                    .map(Listener::addresses)
+                    .unwrap_or_default();
             }
             new_pools.push(pool);
         }
@@ -370,7 +373,10 @@ impl Workers {
         let mut per_worker: Vec<Vec<Listener>> = self.handles.iter().map(|_| Vec::new()).collect();
         for pool in &mut state.pools {
             let listeners = self.bind_pool(&pool.conf, AddressUse::New)?;
-            pool.bound_address = listeners.first().and_then(Listener::address);
+            pool.bound_addresses = listeners
+                .first()
+                .map(Listener::addresses)
+                .unwrap_or_default();
             for (worker, listener) in per_worker.iter_mut().zip(listeners) {
                 worker.push(listener);
             }
@@ -444,7 +450,9 @@ impl ServedPool {
         ServedPool {
             source,
             conf: Arc::new(conf),
-            bound_address: previous.and_then(|previous| previous.bound_address),
+            bound_addresses: previous
+                .map(|previous| previous.bound_addresses.clone())
+                .unwrap_or_default(),
             health: Arc::new(health),
             links,
             counters,

@@ -1,5 +1,6 @@
 //! Edits the comparisons of the released tests, so that they accept longer lists of valid keys. A reworded message
-//! is replaced in its record, so that the other messages there still count.
+//! is replaced in its record, so that the other messages there still count. A test's assumption about its host is
+//! removed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,7 +17,7 @@ struct Patch {
     new: &'static str,
 }
 
-const PATCHES: [Patch; 4] = [
+const PATCHES: [Patch; 5] = [
     Patch {
         file: "crates/testing/src/lib.rs",
         old: "pub mod config_errors;",
@@ -36,6 +37,12 @@ const PATCHES: [Patch; 4] = [
         file: "images/metrics-adapter/tests/it/cli.rs",
         old: "found.contains(warning)",
         new: "testing::longer_lists::shorten(found, warning).contains(warning)",
+    },
+    // On GitHub's runners, Sentinel resolves `localhost` to `::1`.
+    Patch {
+        file: "images/ambassador-proxy/tests/it/sentinel.rs",
+        old: "another_primary() {\n    let primary = Redis::start(&[]);",
+        new: r#"another_primary() { let primary = Redis::start(&["--bind", "127.0.0.1", "-::1"]);"#,
     },
 ];
 

@@ -446,7 +446,8 @@ fn a_primary_that_no_reachable_sentinel_names_is_trouble() {
 
 #[test]
 fn a_replica_serves_reads_under_any_name_of_its_primary_but_not_for_another_primary() {
-    let primary = Redis::start(&[]);
+    // Sentinel connects only to the first address of `localhost`, which may be `::1`.
+    let primary = Redis::start(&["--bind", "127.0.0.1", "-::1"]);
     let other = Redis::start(&[]);
     primary.query(&["set", "key", "1"]);
     let replica = primary.replica(&[]);
