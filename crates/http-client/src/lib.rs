@@ -8,6 +8,7 @@
 
 mod client;
 mod deliver;
+mod dns;
 
 use std::path::Path;
 use std::time::Duration;
@@ -60,6 +61,7 @@ fn plain_builder() -> ClientBuilder {
     tls::install_provider();
     reqwest::Client::builder()
         .redirect(reqwest::redirect::Policy::none())
+        .dns_resolver(dns::Resolver)
         .no_proxy()
 }
 

@@ -6,14 +6,20 @@ use std::{io, thread};
 
 use dns_lookup::{AddrInfoHints, LookupError, LookupErrorKind, SockType};
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::timeout;
 
-/// Timeout of a lookup.
+/// How long callers wait for a lookup at most. A lookup that takes longer is late.
 pub const LOOKUP_WITHIN: Duration = Duration::from_secs(5);
+/// Maximum wait for a name that has addresses, and whose last lookup has failed or was late. A DNS outage must not
+/// fail requests.
+pub(crate) const OUTAGE_WAIT_MAX: Duration = Duration::from_millis(100);
 
-/// Limits the threads for lookups. The lookup of a stopped container can hang for many seconds, and a few of those
-/// would fill the small blocking pool of a runtime.
-static THREADS: Semaphore = Semaphore::const_new(64);
+/// Maximum number of threads for lookups. The Compose fragments allow 64 processes and threads, among which a health
+/// check must find room while all these threads hang.
+const THREADS_MAX: usize = 24;
+
+/// Lookups have their own threads, because the lookup of a stopped container can hang for many seconds, and a few of
+/// those would fill the small blocking pool of a runtime.
+static THREADS: Semaphore = Semaphore::const_new(THREADS_MAX);
 
 /// DNS has responded that a name does not exist or has no address.
 #[derive(Debug, thiserror::Error)]
@@ -23,16 +29,17 @@ struct NoSuchName(LookupError);
 /// Resolves a name once. The name has the form `host:port`, and an IPv6 address is in brackets.
 ///
 /// # Errors
-/// The lookup failed, took longer than 5 seconds, or found no address.
+/// The lookup failed or found no address. Only the system's resolver limits its time.
 pub async fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
-    if let Ok(address) = name.parse() {
-        return Ok(vec![address]);
+    match name.parse() {
+        Ok(address) => Ok(vec![address]),
+        Err(_) => look_up_on_thread(name.to_owned()).await,
     }
-    let Ok(result) = timeout(LOOKUP_WITHIN, look_up_on_thread(name.to_owned())).await else {
-        let message = "resolving the host name took longer than 5 seconds";
-        return Err(io::Error::new(io::ErrorKind::TimedOut, message));
-    };
-    result
+}
+
+/// Whether a name may start a lookup while its previous one hangs. A few such names must leave threads for the others.
+pub(crate) fn has_spare_threads() -> bool {
+    THREADS.available_permits() > THREADS_MAX / 2
 }
 
 async fn look_up_on_thread(name: String) -> io::Result<Vec<SocketAddr>> {
@@ -41,7 +48,7 @@ async fn look_up_on_thread(name: String) -> io::Result<Vec<SocketAddr>> {
     let thread_name = name.clone();
     let builder = thread::Builder::new().name("resolver".to_owned());
     let spawned = builder.spawn(move || {
-        // The caller may have timed out.
+        // The caller may have been cancelled.
         let _ = sender.send(look_up_blocking(&thread_name));
         drop(permit);
     });

@@ -13,11 +13,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout_at};
-use tracing::warn;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::addresses::Addresses;
-use crate::lookup::{LOOKUP_WITHIN, is_no_such_name, look_up, look_up_blocking};
+use crate::lookup::{LOOKUP_WITHIN, OUTAGE_WAIT_MAX, has_spare_threads, look_up, look_up_blocking};
+use crate::state::{Arrival, State};
 
 /// Minimum pause between periodic lookups, and the pause while the name has no address.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -25,12 +24,10 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Connections that are accepted within this time share a running lookup.
 const SHARED_FOR: Duration = Duration::from_millis(20);
-/// Maximum wait for a name whose last lookup has failed or is late. A DNS outage must not fail requests.
-const OUTAGE_WAIT_MAX: Duration = Duration::from_millis(100);
+/// How long a name outlives a late response, for a caller that creates the name anew for each attempt.
+const KEPT_AFTER_LATE_RESPONSE: Duration = Duration::from_mins(1);
 /// Maximum number of concurrent lookups per name.
 const RUNNING_MAX: usize = 4;
-/// Maximum number of former addresses that are remembered per name.
-const DEPARTURES_MAX: usize = 256;
 
 /// All names that the process uses.
 static NAMES: Mutex<BTreeMap<String, Weak<Name>>> = Mutex::new(BTreeMap::new());
@@ -46,27 +43,6 @@ pub struct Name {
     lookup: Option<Lookup>,
     state: watch::Sender<State>,
     tasks: Mutex<JoinSet<()>>,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    addresses: Addresses,
-    /// When the latest lookup began.
-    started: Option<Instant>,
-    /// When the latest lookup that has ended began.
-    ended: Option<Instant>,
-    running: usize,
-    /// Whether the next lookup may skip [`RETRY_PAUSE`].
-    is_urgent: bool,
-    /// Whether a lookup has failed or was late since the last successful one.
-    is_failing: bool,
-    error: Option<String>,
-    /// Whether the last response of DNS was that the name does not exist.
-    is_denied: bool,
-    /// Whether such a response makes the last addresses unusable.
-    must_exist: bool,
-    /// The former addresses, each with the first lookup that did not return it. The latest one is last.
-    departures: Vec<(SocketAddr, Instant)>,
 }
 
 impl Name {
@@ -155,10 +131,10 @@ impl Name {
         self.update(|state| state.is_urgent |= state.addresses.lose(address));
     }
 
-    /// Begins a lookup, unless one is running or has just begun.
+    /// Begins a lookup, unless one has just begun, or is running and not late yet.
     pub fn refresh(self: &Arc<Self>) {
         self.start_lookup(|state, age| {
-            state.running == 0 && (state.is_urgent || age >= RETRY_PAUSE)
+            state.ended >= state.started && (state.is_urgent || age >= RETRY_PAUSE)
         });
     }
 
@@ -177,7 +153,8 @@ impl Name {
     /// # Errors
     /// The name has no usable address.
     pub fn resolve_blocking(&self) -> io::Result<Vec<SocketAddr>> {
-        self.record(Instant::now(), look_up_blocking(&self.text));
+        let started = Instant::now();
+        self.record(started, look_up_blocking(&self.text), Arrival::InTime);
         self.usable()
     }
 
@@ -267,9 +244,7 @@ impl Name {
 
     /// Begins a lookup although an older one may still hang.
     fn start_fresh_lookup(self: &Arc<Self>) {
-        self.start_lookup(|state, age| {
-            state.ended == state.started || (age >= SHARED_FOR && state.running < RUNNING_MAX)
-        });
+        self.start_lookup(|state, age| state.ended >= state.started || age >= SHARED_FOR);
     }
 
     /// Begins a lookup if `is_due`, which gets the time since the latest one began.
@@ -277,6 +252,9 @@ impl Name {
         let Some(lookup) = self.lookup else { return };
         let started = self.update(|state| {
             if state.started.is_some_and(|it| !is_due(state, it.elapsed())) {
+                return None;
+            }
+            if state.running > 0 && (state.running >= RUNNING_MAX || !has_spare_threads()) {
                 return None;
             }
             state.running += 1;
@@ -288,18 +266,42 @@ impl Name {
         });
         let Some(started) = started else { return };
 
-        let name = Arc::downgrade(self);
         let running = lookup(self.text.clone());
         let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
-        tasks.spawn(async move {
-            let result = running.await;
-            let Some(name) = name.upgrade() else { return };
-            name.update(|state| state.running -= 1);
-            for contested in name.record(started, result) {
-                contested.start_fresh_lookup();
-            }
-        });
+        tasks.spawn(Arc::clone(self).await_lookup(started, running));
+    }
+
+    /// Waits for a lookup, however long it takes, and stores its result.
+    async fn await_lookup(
+        self: Arc<Self>,
+        started: Instant,
+        mut running: impl Future<Output = io::Result<Vec<SocketAddr>>> + Unpin,
+    ) {
+        if let Ok(result) = timeout(LOOKUP_WITHIN, &mut running).await {
+            return self.finish_lookup(started, result, Arrival::InTime);
+        }
+        self.update(|state| state.note_delay(&self.text, started));
+        self.end_waits(started);
+
+        let result = running.await;
+        let has_succeeded = result.is_ok();
+        self.finish_lookup(started, result, Arrival::Late);
+        if has_succeeded {
+            sleep(KEPT_AFTER_LATE_RESPONSE).await;
+        }
+    }
+
+    fn finish_lookup(
+        &self,
+        started: Instant,
+        result: io::Result<Vec<SocketAddr>>,
+        arrival: Arrival,
+    ) {
+        self.update(|state| state.running -= 1);
+        for contested in self.record(started, result, arrival) {
+            contested.start_fresh_lookup();
+        }
     }
 
     /// Waits for the lookup that is the latest at the time of this call, until `wait_max` after its start.
@@ -321,8 +323,13 @@ impl Name {
     }
 
     /// Stores the result of a lookup. Returns the other names that have an address to which this one has moved.
-    fn record(&self, started: Instant, result: io::Result<Vec<SocketAddr>>) -> Vec<Arc<Name>> {
-        let new = self.update(|state| state.take_result(&self.text, started, result));
+    fn record(
+        &self,
+        started: Instant,
+        result: io::Result<Vec<SocketAddr>>,
+        arrival: Arrival,
+    ) -> Vec<Arc<Name>> {
+        let new = self.update(|state| state.take_result(&self.text, started, result, arrival));
         let mut contested = if new.is_empty() {
             Vec::new()
         } else {
@@ -331,9 +338,14 @@ impl Name {
         contested.retain(|other| other.update(|state| state.addresses.contest(&new)));
 
         // Callers that wait for this lookup must find the other names updated.
+        self.end_waits(started);
+        contested
+    }
+
+    /// Wakes the callers that wait for the lookup that began at this time, and those that follow the addresses.
+    fn end_waits(&self, started: Instant) {
         self.state
             .send_modify(|state| state.ended = state.ended.max(Some(started)));
-        contested
     }
 
     fn is_usable(&self, address: SocketAddr) -> bool {
@@ -371,54 +383,5 @@ impl Name {
             false
         });
         result
-    }
-}
-
-impl State {
-    fn is_gone(&self) -> bool {
-        self.is_denied && self.must_exist
-    }
-
-    /// Takes the addresses that a lookup has found. Returns those that are new.
-    fn replace_addresses(&mut self, found: &[SocketAddr], started: Instant) -> Vec<SocketAddr> {
-        self.is_denied = false;
-        self.departures.extend(
-            self.addresses
-                .all()
-                .into_iter()
-                .map(|address| (address, started)),
-        );
-        self.departures
-            .retain(|(address, _)| !found.contains(address));
-        self.departures
-            .drain(..self.departures.len().saturating_sub(DEPARTURES_MAX));
-        self.addresses.replace(found)
-    }
-
-    /// Applies the result of a lookup, unless a later one has overtaken it. Returns the addresses that are new.
-    fn take_result(
-        &mut self,
-        name: &str,
-        started: Instant,
-        result: io::Result<Vec<SocketAddr>>,
-    ) -> Vec<SocketAddr> {
-        if self.ended > Some(started) {
-            return Vec::new();
-        }
-        self.is_failing = result.is_err();
-        let previous_error = self.error.take();
-        let error = match result {
-            Ok(found) => return self.replace_addresses(&found, started),
-            Err(error) => error,
-        };
-
-        self.is_denied |= is_no_such_name(&error);
-        let error = error.to_string();
-        if previous_error.as_ref() != Some(&error) {
-            warn!(target: "resolver", name, error, "resolving a host name failed; retrying");
-        }
-        self.error = Some(error);
-        self.addresses.remove_contested();
-        Vec::new()
     }
 }

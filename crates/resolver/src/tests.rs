@@ -23,6 +23,8 @@ thread_local! {
     /// The lookup of any other name hangs, as that of a stopped container does.
     static RECORDS: RefCell<HashMap<String, SocketAddr>> = RefCell::default();
     static QUERIES: Cell<u32> = const { Cell::new(0) };
+    /// How long the lookup of a known name takes.
+    static DELAY: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 fn set_records(records: &[(&str, SocketAddr)]) {
@@ -33,15 +35,22 @@ fn set_records(records: &[(&str, SocketAddr)]) {
 async fn scripted_lookup(name: String) -> io::Result<Vec<SocketAddr>> {
     QUERIES.set(QUERIES.get() + 1);
     if let Some(address) = RECORDS.with_borrow(|records| records.get(&name).copied()) {
+        if !DELAY.get().is_zero() {
+            sleep(DELAY.get()).await;
+        }
         return Ok(vec![address]);
     }
     sleep(LOOKUP_WITHIN).await;
     Err(io::ErrorKind::TimedOut.into())
 }
 
-async fn resolved(text: &str) -> Arc<Name> {
+fn scripted(text: &str) -> Arc<Name> {
     TURN.with(|_| ());
-    let name = Name::with_lookup(text, |name| Box::pin(scripted_lookup(name)));
+    Name::with_lookup(text, |name| Box::pin(scripted_lookup(name)))
+}
+
+async fn resolved(text: &str) -> Arc<Name> {
+    let name = scripted(text);
     name.resolve(WAIT).await.unwrap();
     name
 }
@@ -142,4 +151,58 @@ async fn a_followed_name_reports_a_change_after_the_interval() {
         );
         assert_eq!(*reports.borrow(), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_attempt_gets_a_late_response_although_it_creates_the_name_again() {
+    let [address, _] = addresses(6);
+    // glibc waits 5 seconds for each silent name server.
+    for (text, seconds) in [("a:6", 5.001), ("b:6", 10.001), ("c:6", 28.0)] {
+        set_records(&[(text, address)]);
+        DELAY.set(Duration::from_secs_f64(seconds));
+
+        let start = Instant::now();
+        while scripted(text).resolve(LOOKUP_WITHIN).await.is_err() {
+            assert!(start.elapsed() < DELAY.get() + LOOKUP_WITHIN, "{text}");
+            sleep(WAIT).await;
+        }
+        assert!(start.elapsed() <= DELAY.get() + LOOKUP_WITHIN, "{text}");
+        assert!(scripted(text).confirm(address, WAIT).await, "{text}");
+        sleep(Duration::from_mins(5)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_lookups_find_a_moved_server_and_delay_only_the_first_caller() {
+    let [old, new] = addresses(7);
+    set_records(&[("a:7", old)]);
+    let name = resolved("a:7").await;
+    sleep(WAIT).await;
+
+    set_records(&[("a:7", new)]);
+    DELAY.set(LOOKUP_WITHIN + WAIT);
+    assert_eq!(name.resolve(WAIT).await.unwrap(), [old]);
+    for _ in 0..100 {
+        sleep(WAIT).await;
+        let start = Instant::now();
+        name.resolve(WAIT).await.unwrap();
+        assert!(start.elapsed() <= lookup::OUTAGE_WAIT_MAX);
+    }
+    assert_eq!(name.addresses(), [new]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_response_does_not_replace_a_newer_one() {
+    let [old, new] = addresses(8);
+    set_records(&[("a:8", old)]);
+    DELAY.set(3 * LOOKUP_WITHIN);
+    let name = scripted("a:8");
+    name.resolve(LOOKUP_WITHIN).await.unwrap_err();
+    sleep(WAIT).await;
+
+    set_records(&[("a:8", new)]);
+    DELAY.set(Duration::ZERO);
+    assert_eq!(name.resolve(WAIT).await.unwrap(), [new]);
+    sleep(3 * LOOKUP_WITHIN).await;
+    assert_eq!(name.addresses(), [new]);
 }

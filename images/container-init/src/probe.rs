@@ -162,7 +162,10 @@ impl Program {
                 }
             }
             Probe::Tcp(address) => {
-                tokio::net::TcpStream::connect(address)
+                let addresses = resolver::look_up_for_connection(address)
+                    .await
+                    .map_err(Unhealthy::new)?;
+                tokio::net::TcpStream::connect(addresses.as_slice())
                     .await
                     .map_err(Unhealthy::new)?;
                 Ok(())

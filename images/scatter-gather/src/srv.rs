@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use futures_util::future::try_join_all;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, TYPE};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -100,14 +101,12 @@ async fn query(server: SocketAddr, name: &str) -> Result<Vec<String>> {
 
 /// The addresses of all hosts that SRV records list.
 async fn look_up_hosts(hosts: &[String]) -> Result<Vec<SocketAddr>> {
-    let mut addresses = Vec::new();
-    for host in hosts {
-        let found = resolver::look_up(host)
+    let lookups = hosts.iter().map(|host| async move {
+        resolver::look_up(host)
             .await
-            .with_context(|| format!("looking up {host}, which an SRV record names, failed"))?;
-        addresses.extend(found);
-    }
-    Ok(addresses)
+            .with_context(|| format!("looking up {host}, which an SRV record names, failed"))
+    });
+    Ok(try_join_all(lookups).await?.concat())
 }
 
 /// The name of a leaf. A name that begins with `_` is resolved by its SRV records.

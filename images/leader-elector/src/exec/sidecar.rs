@@ -218,7 +218,10 @@ impl<'c> Sidecar<'c> {
         }
         let request = request.body(body.to_string())?;
 
-        let connect = timeout(CONNECT_TIMEOUT, TcpStream::connect(self.address()));
+        let connect = timeout(CONNECT_TIMEOUT, async {
+            let addresses = resolver::look_up_for_connection(self.address()).await?;
+            TcpStream::connect(addresses.as_slice()).await
+        });
         let stream = cancel
             .run_until_cancelled(connect)
             .await
