@@ -43,7 +43,7 @@ pub use operator_tools::{
     API_VERSION, Progress, Wrapped, ctl, facts, healthcheck, outcomes, pod, pod_page, published,
 };
 pub use processes::{machine_memory_bytes, memory_bytes};
-pub use resource_limits::blocking;
+pub use resource_limits::{blocking, huge_pages};
 pub use settings::{
     self, ConfigError, Effective, Environment, FileSettings, Image, LoadError, Location, Secret,
     WatchedFile, bytes, duration, ensure_writable, file_in_place_of_dir, for_tests,

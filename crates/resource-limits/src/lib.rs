@@ -1,7 +1,9 @@
 //! Keeps a process working within the limits of its container.
 //!
-//! [`blocking`] starts threads and runtimes that survive a limit of processes or of open files.
+//! - [`blocking`] starts threads and runtimes that survive a limit of processes or of open files.
+//! - [`huge_pages`] makes the memory of a process independent of the host's transparent huge pages.
 
 #![forbid(unsafe_code)]
 
 pub mod blocking;
+pub mod huge_pages;

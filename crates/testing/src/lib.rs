@@ -21,6 +21,7 @@ pub mod dns;
 pub mod file_system;
 pub mod freeze;
 pub mod http;
+pub mod huge_pages;
 pub mod java;
 pub mod limits;
 pub mod needs;

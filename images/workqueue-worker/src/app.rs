@@ -71,9 +71,12 @@ enum Role {
 
 /// Runs the command line, and returns the exit code of the process.
 pub fn main() -> ExitCode {
-    let first_argument = std::env::args_os().nth(1);
-    if first_argument.is_some_and(|first| first == supervisor::NAME) {
-        return supervisor::main().into();
+    let mut arguments = std::env::args_os().skip(1);
+    if arguments
+        .next()
+        .is_some_and(|first| first == supervisor::NAME)
+    {
+        return supervisor::main(arguments.next()).into();
     }
     management::main(&IMAGE, config::load, dispatch)
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use management::secret::redact_text;
 use management::settings::ProcessEnvironment;
-use management::{blocking, duration};
+use management::{blocking, duration, huge_pages};
 
 use super::state_file::{self, DEFAULT_PATH, Role};
 use crate::config::ProbeArgs;
@@ -61,7 +61,7 @@ fn probe(args: &ProbeArgs) -> Result<()> {
 
 fn check(args: &ProbeArgs) -> Result<()> {
     if let [program, arguments @ ..] = &args.command[..] {
-        let error = Command::new(program).args(arguments).exec();
+        let error = huge_pages::with_host_setting(|| Command::new(program).args(arguments).exec());
         return Err(error)
             .with_context(|| format!("the check {} cannot be started", program.display()));
     }

@@ -9,6 +9,7 @@ use std::os::fd::OwnedFd;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use management::huge_pages;
 use nix::sys::signal::{SigSet, Signal as NixSignal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::{self, getpgid, getpgrp};
@@ -96,7 +97,7 @@ fn start(words: &[OsString], stdin: OwnedFd) -> io::Result<Option<Pid>> {
     let mut command = CommandWrap::with_new(program, |command| {
         command.args(arguments).stdin(stdin);
     });
-    let child = command.wrap(ResetSigmask).spawn()?;
+    let child = huge_pages::with_host_setting(|| command.wrap(ResetSigmask).spawn())?;
     Ok(Pid::from_raw(child.id().cast_signed()))
 }
 

@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use management::{LoggedReasons, duration};
+use management::{LoggedReasons, duration, huge_pages};
 use processes::{descendants, own_binary};
 use raft_leases::Boottime;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait, waitpid};
@@ -92,12 +92,14 @@ impl Term {
         let socket = UnixDatagram::from_std(socket.into())?;
 
         let other_children = descendants::children();
-        let supervisor = own_binary::command(IMAGE.name)
+        let mut command = own_binary::command(IMAGE.name);
+        command
             .arg(supervisor::NAME)
             .args(&config.command)
             .env(TOKEN_VARIABLE, lease.token.to_string())
-            .stdin(supervisor_socket)
-            .spawn()
+            .stdin(supervisor_socket);
+        // `command` owns the supervisor's end of the socket, which must be closed in this process.
+        let supervisor = huge_pages::with_host_setting(move || command.spawn())
             .context("starting the process that supervises the command failed")?;
         info!(
             election = lease.election,

@@ -20,6 +20,7 @@ mod findings;
 mod footprint;
 mod group;
 mod growth;
+mod huge_pages;
 mod kubernetes;
 mod limits;
 mod lost;

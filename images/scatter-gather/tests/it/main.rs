@@ -10,6 +10,7 @@ mod config_errors;
 mod contract;
 mod degraded;
 mod harness;
+mod hosts;
 mod ipv6;
 mod keep;
 mod load;

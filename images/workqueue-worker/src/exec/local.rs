@@ -185,6 +185,9 @@ impl SupervisorProcess {
         let (socket, supervisor_socket) = UnixStream::pair()?;
         let mut command = own_binary::command(IMAGE.name);
         command.arg(supervisor::NAME);
+        if management::huge_pages::is_own_setting() {
+            command.arg(supervisor::RESTORE_HUGE_PAGES);
+        }
         for name in own_variables() {
             command.env_remove(name);
         }

@@ -12,6 +12,7 @@
 //! The supervisor is a child subreaper: the kernel makes it the parent of every process whose parent exits.
 //! Thus it also finds daemons. Where the kernel refuses this, only the process group of the command is ended.
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
@@ -21,6 +22,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use management::huge_pages;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 use processes::descendants::{PEEK, has_children, kill_and_reap};
@@ -39,6 +41,8 @@ use super::{Spawn, is_not_offered, spawn_request, timespec};
 
 /// First argument of a process that is a supervisor.
 pub(crate) const NAME: &str = "supervise";
+/// Second argument of a supervisor whose parent has turned huge pages off. Commands get the host's setting back.
+pub(super) const RESTORE_HUGE_PAGES: &str = "--restore-huge-pages";
 /// Stands for the input file of a command that reads the stream from its worker.
 pub(super) const FORWARDED: &str = "-";
 /// Control message to send `SIGTERM` to the command.
@@ -112,7 +116,10 @@ impl SupervisorEvent {
 }
 
 /// Runs commands until the parent closes the socket, and returns the exit code of this process.
-pub(crate) fn main() -> u8 {
+pub(crate) fn main(flag: Option<OsString>) -> u8 {
+    if flag.is_some_and(|flag| flag == RESTORE_HUGE_PAGES) {
+        huge_pages::adopt_setting_of_parent();
+    }
     match serve() {
         Ok(()) => 0,
         // The parent gets no event, and thus knows that its command has not run.
@@ -177,8 +184,7 @@ fn start(spawn: &Spawn, control: &File, stdout: &File, stderr: &File) -> Result<
         .stdin(input)
         .stdout(output)
         .stderr(stderr.try_clone()?);
-    command
-        .spawn()
+    huge_pages::with_host_setting(|| command.spawn())
         .with_context(|| format!("the program {} cannot be started", program.display()))
 }
 

@@ -17,6 +17,7 @@ mod each_flags;
 mod fleet;
 mod full_disk;
 mod harness;
+mod huge_pages;
 mod inputs;
 mod interrupt;
 mod lines;
