@@ -77,8 +77,9 @@ fn backend_remedy(backend: &str) -> &'static str {
             "check that the API server responds, and that the service account has a token and may use Leases"
         }
         _ => {
-            "start a majority of the members, and check their peer addresses and secret; if most disks \
-             are lost, run `ctl recover` on one survivor; if a Deployment has lost its majority, delete its old pods"
+            "start a majority of the members, or all for a new group, and check their peer addresses and secret; \
+             if most disks of an existing group are lost, run `ctl recover` on one survivor; \
+             if a Deployment has lost its majority, delete its old pods"
         }
     }
 }

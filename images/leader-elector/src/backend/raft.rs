@@ -180,7 +180,7 @@ impl Raft {
             Phase::Starting => {
                 "this sidecar has just started and is looking for the other members".to_owned()
             }
-            Phase::Waiting(reason) => reason.0.to_owned(),
+            Phase::Waiting(reason) => self.shared.why_waiting(reason),
             Phase::Member => self.shared.why_no_leader(Boottime::now()),
         };
         match self.shared.refusal() {

@@ -61,7 +61,8 @@ impl Driver {
                     info!(
                         reason = reason.0,
                         answering = self.known.hellos.len(),
-                        unanswered = self.known.unreachable_count,
+                        unanswered = self.known.unreachable.len(),
+                        unreachable = self.known.unreachable.join(" "),
                         "this member belongs to no group yet; waiting for the other members"
                     );
                 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
-use raft_leases::bootstrap::{Fenced, GroupId};
+use raft_leases::bootstrap::{Fenced, GroupId, WaitReason};
 use raft_leases::{Boottime, MemberId};
 
 use super::Shared;
@@ -12,6 +12,8 @@ use super::slow_syncs::SlowSyncs;
 
 /// Members that reach each other elect a leader within this time.
 const ELECTION_TIME_MAX: Duration = Duration::from_secs(10);
+/// How many unreachable addresses a message names.
+const NAMED_ADDRESSES_MAX: usize = 5;
 
 impl Shared {
     /// Why this member hears from no leader.
@@ -85,6 +87,20 @@ impl Shared {
             .into_values()
             .filter(|it| it.group.is_none());
         self.group().is_none() && empty_members.any(|it| it.proposal() != GroupId::NONE)
+    }
+
+    /// Why this member belongs to no group yet, with the addresses at which it reaches no member.
+    pub(crate) fn why_waiting(&self, reason: WaitReason) -> String {
+        let unreachable = self.known().unreachable;
+        if unreachable.is_empty() {
+            return reason.0.to_owned();
+        }
+        let (named, others) = unreachable.split_at(unreachable.len().min(NAMED_ADDRESSES_MAX));
+        let mut text = format!("{}: no connection to {}", reason.0, named.join(", "));
+        if !others.is_empty() {
+            text += &format!(" and {} more", others.len());
+        }
+        text
     }
 
     /// Describes the authentication failures with other members, if there are any.

@@ -314,7 +314,7 @@ impl Table {
         };
         for address in self.unreachable_addresses() {
             let obstacle = self.obstacles.get(address);
-            known.unreachable_count += 1;
+            known.unreachable.push(address.clone());
             known.refusing += usize::from(obstacle == Some(&DialFailure::Authentication));
             if obstacle != Some(&DialFailure::UnknownHost) {
                 known.silent.push(self.last_reached.get(address).copied());

@@ -190,7 +190,7 @@ async fn all_talk(nodes: &mut [Node]) {
         node.find(&addresses);
     }
     for node in &mut *nodes {
-        node.knows(|known| known.hellos.len() == count - 1 && known.unreachable_count == 0)
+        node.knows(|known| known.hellos.len() == count - 1 && known.unreachable.is_empty())
             .await;
     }
     for from in 0..count {
@@ -291,7 +291,7 @@ async fn a_member_that_returns_at_another_address_is_found() {
         .await
         .expect("the end of the member is not noticed");
     assert_eq!(gone, Some(2));
-    a.knows(|known| known.hellos.is_empty() && known.unreachable_count == 1)
+    a.knows(|known| known.hellos.is_empty() && known.unreachable.len() == 1)
         .await;
     assert!(!a.outbox.send(MemberId(2), Frame::Remove("lost".into())));
     assert!(a.counters.dropped.load(Ordering::Relaxed) > 0);
@@ -318,9 +318,9 @@ async fn changes_are_sent_on_open_connections() {
     let mut b = Node::with(hello(2, "b", None), "b", auth()).await;
     a.find(&[a.address, b.address]);
     b.find(&[a.address, b.address]);
-    a.knows(|known| known.hellos.contains_key(&MemberId(2)) && known.unreachable_count == 0)
+    a.knows(|known| known.hellos.contains_key(&MemberId(2)) && known.unreachable.is_empty())
         .await;
-    b.knows(|known| known.hellos.contains_key(&MemberId(1)) && known.unreachable_count == 0)
+    b.knows(|known| known.hellos.contains_key(&MemberId(1)) && known.unreachable.is_empty())
         .await;
     assert!(
         !a.outbox.send(MemberId(2), Frame::Remove("early".into())),
@@ -355,9 +355,9 @@ async fn members_of_different_groups_know_each_other_but_do_not_talk() {
     let mut b = Node::with(hello(2, "b", Some(group(2))), "b", auth()).await;
     a.find(&[b.address]);
     b.find(&[a.address]);
-    a.knows(|known| known.hellos.contains_key(&MemberId(2)) && known.unreachable_count == 0)
+    a.knows(|known| known.hellos.contains_key(&MemberId(2)) && known.unreachable.is_empty())
         .await;
-    b.knows(|known| known.hellos.contains_key(&MemberId(1)) && known.unreachable_count == 0)
+    b.knows(|known| known.hellos.contains_key(&MemberId(1)) && known.unreachable.is_empty())
         .await;
     assert!(!a.outbox.send(MemberId(2), Frame::Remove("x".into())));
     assert_eq!(b.counters.refused(Refused::Foreign), 0, "nothing was sent");
@@ -371,7 +371,7 @@ async fn members_with_different_secrets_never_connect() {
     let b = Node::start(2, "b", b).await;
     a.find(&[b.address]);
     b.refuses(Refused::Auth).await;
-    a.knows(|known| known.unreachable_count == 1).await;
+    a.knows(|known| known.unreachable.len() == 1).await;
     assert!(a.known.borrow().hellos.is_empty() && b.known.borrow().hellos.is_empty());
 }
 
@@ -398,7 +398,7 @@ async fn a_copied_disk_is_noticed() {
     b.refuses(Refused::Copied).await;
     assert!(a.known.borrow().hellos.is_empty() && b.known.borrow().hellos.is_empty());
     // The member's own address counts as reachable. The address of its copy does not.
-    a.knows(|known| known.unreachable_count == 1).await;
+    a.knows(|known| known.unreachable.len() == 1).await;
 }
 
 #[tokio::test]

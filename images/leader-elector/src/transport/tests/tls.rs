@@ -68,7 +68,7 @@ async fn certificates_of_another_authority_are_refused() {
     a.refuses(Refused::Auth).await;
     a.find(&[b.address]);
     b.refuses(Refused::Auth).await;
-    a.knows(|known| known.unreachable_count == 1).await;
+    a.knows(|known| known.unreachable.len() == 1).await;
     assert!(a.known.borrow().hellos.is_empty() && b.known.borrow().hellos.is_empty());
 }
 

@@ -45,7 +45,7 @@ async fn members_without_a_common_version_report_their_versions() {
     old.find(&[new.address]);
     old.refuses(Refused::Version).await;
     new.refuses(Refused::Version).await;
-    old.knows(|known| known.hellos.is_empty() && known.unreachable_count == 1)
+    old.knows(|known| known.hellos.is_empty() && known.unreachable.len() == 1)
         .await;
 
     let failure = Failure::Version {

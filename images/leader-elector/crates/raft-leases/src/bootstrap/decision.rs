@@ -105,7 +105,7 @@ fn new_group(own: &Hello, known: &KnownPeers) -> Result<Group, WaitReason> {
         Err(WaitReason(
             "more than 99 members are reachable, which is too many to bootstrap a group",
         ))
-    } else if known.unreachable_count > 0 {
+    } else if !known.unreachable.is_empty() {
         Err(WaitReason("one of the configured members is unreachable"))
     } else if founders.iter().all(|hello| hello.witness) {
         Err(WaitReason(

@@ -74,7 +74,7 @@ impl Fence {
             Some(Fenced::Abandoned)
         } else if has_seed {
             (now < self.outranked_until).then_some(Fenced::Outranked)
-        } else if known.unreachable_count == 0 && known.rivals(own).any(is_successor) {
+        } else if known.unreachable.is_empty() && known.rivals(own).any(is_successor) {
             Some(Fenced::Abandoned)
         } else {
             Some(Fenced::NoSeed)

@@ -14,8 +14,8 @@ pub struct KnownPeers {
     pub listed: BTreeSet<MemberId>,
     /// Whether the peer list gets every member, sooner or later. A template or a file may name only some.
     pub lists_everyone: bool,
-    /// Number of known addresses at which no member is reachable.
-    pub unreachable_count: usize,
+    /// The known addresses at which no member is reachable.
+    pub unreachable: Vec<String>,
     /// For each of those addresses that DNS still knows: the member that was last reached there, if any.
     pub silent: Vec<Option<MemberId>>,
     /// Number of addresses at which the last attempt to connect failed in the authentication.

@@ -113,7 +113,7 @@ fn a_silent_address_restarts_the_delay_of_a_bootstrap() {
         (17, 0, true),
     ] {
         let known = KnownPeers {
-            unreachable_count,
+            unreachable: vec!["c:4041".to_owned(); unreachable_count],
             ..listed(&all)
         };
         let decision = bootstrap.decide(at(time), &mut all[0].clone(), &known);

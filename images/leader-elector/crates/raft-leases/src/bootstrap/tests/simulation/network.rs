@@ -167,7 +167,8 @@ impl Network {
             .retain(|id, _| connected.iter().any(|(_, it)| it == id));
         known.listed = BTreeSet::from_iter(listed.map(|(_, id)| *id));
         known.lists_everyone = workload == Workload::Deployment;
-        known.unreachable_count = list.iter().filter(|entry| !responds(**entry)).count();
+        let unreachable = list.iter().filter(|entry| !responds(**entry));
+        known.unreachable = unreachable.map(|_| String::new()).collect();
         pods[own].member = Some(member);
     }
 }
