@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use settings::values::{Deferred, Time};
 use settings::{ConfigError, Environment, Expected, Field, scalar};
 
+use crate::network_advice::{OWN_BUNDLE, USUAL_BUNDLE, USUAL_PROXY};
 use crate::objects::{self, ObjectSettings, RetentionKeys, StorageClass};
 
 /// Variables that begin like this belong to a kind of store.
@@ -187,6 +188,15 @@ impl StoreConfig {
         format!("{}://{}{slash}{}", self.scheme, self.place, self.prefix)
     }
 
+    /// The first word of the variables for this kind of store.
+    pub(crate) fn variable_prefix(&self) -> &'static str {
+        match self.scheme.as_str() {
+            "gs" => "GOOGLE",
+            "az" => "AZURE",
+            _ => "AWS",
+        }
+    }
+
     /// Identifies this store. Images persist it with their state about the store.
     #[must_use]
     pub fn id(&self) -> String {
@@ -245,14 +255,17 @@ fn timeout(text: &str) -> Result<Time, Expected> {
     }
 }
 
-/// The variables that stores read. Paths may begin with `~/`, as in Amazon's own tools.
+/// The variables that stores read, or that their errors mention. Paths may begin with `~/`, as in Amazon's own tools.
 /// Empty variables count as unset, because Compose and Helm pass unset variables that way.
 fn variables(env: &dyn Environment) -> BTreeMap<String, String> {
     let home = env.get("HOME").unwrap_or_default();
     let mut variables = BTreeMap::new();
     for name in env.names() {
         let has_prefix = PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-        let is_for_stores = has_prefix || name == AZURE_IDENTITY_ENDPOINT;
+        let is_for_stores = has_prefix
+            || [AZURE_IDENTITY_ENDPOINT, OWN_BUNDLE].contains(&name.as_str())
+            || USUAL_PROXY.contains(&name.as_str())
+            || USUAL_BUNDLE.contains(&name.as_str());
         if is_for_stores
             && let Some(value) = env.get(&name)
             && !value.is_empty()

@@ -12,6 +12,7 @@ mod credentials_file;
 mod idle_timer;
 mod listing;
 mod name;
+mod network_advice;
 mod objects;
 mod parts;
 mod problem;
@@ -26,6 +27,7 @@ use object_store::ObjectStore;
 
 pub use config::{StoreConfig, StoreKeys};
 pub use name::object_below;
+use network_advice::NetworkAdvice;
 pub use objects::{ObjectSettings, Retention, RetentionMode};
 pub use parts::CreateOnly;
 pub use problem::{Problem, ProblemKind};
@@ -48,7 +50,8 @@ pub fn connect(config: &StoreConfig) -> Result<(Arc<dyn ObjectStore>, Arc<Counte
     let address = config.endpoint.clone().unwrap_or_else(|| config.url());
     let credentials = provider::credentials(config);
     let proxy = provider::proxy(config)?;
-    let service = Service::new(&address, config.timeout, credentials, proxy)?;
+    let advice = NetworkAdvice::new(config);
+    let service = Service::new(&address, config.timeout, credentials, proxy, advice)?;
     let counters = service.counters();
     let store = provider::open(config, service)
         .with_context(|| format!("cannot set up the object store {}", config.url()))?;

@@ -54,18 +54,22 @@ pub(crate) struct Refusal {
 
 /// The request did not reach the server, or its response did not arrive.
 #[derive(Debug, thiserror::Error)]
-#[error("the connection to {server} failed: {error}")]
+#[error("the connection to {server} failed: {error}{advice}")]
 pub(crate) struct TransportError {
     pub(crate) server: String,
     pub(crate) error: http_client::Error,
+    /// Empty, or a clause that begins with `; `.
+    pub(crate) advice: String,
 }
 
 /// No byte was sent or received within the idle timeout.
 #[derive(Debug, thiserror::Error)]
-#[error("{server} has not responded for {} s", waited.as_secs_f32())]
+#[error("{server} has not responded for {} s{advice}", waited.as_secs_f32())]
 pub(crate) struct IdleTimeout {
     pub(crate) server: String,
     pub(crate) waited: Duration,
+    /// Empty, or a clause that begins with `; `.
+    pub(crate) advice: String,
 }
 
 /// Credentials are missing, and the cloud has not given any.

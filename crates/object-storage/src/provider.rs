@@ -145,12 +145,10 @@ fn partition_host(config: &StoreConfig, service: &str) -> Option<String> {
 /// The HTTP proxy that the environment sets for this kind of store. Others have no effect, because they
 /// are meant for the application.
 pub(crate) fn proxy(config: &StoreConfig) -> Result<Option<Proxy>> {
-    let prefix = match config.scheme.as_str() {
-        "s3" => "AWS",
-        "gs" => "GOOGLE",
-        "az" => "AZURE",
-        _ => return Ok(None),
-    };
+    if config.scheme == "file" {
+        return Ok(None);
+    }
+    let prefix = config.variable_prefix();
     let variable = |name: &str| config.environment.get(&format!("{prefix}_{name}"));
     let Some(url) = variable("PROXY_URL") else {
         return Ok(None);

@@ -26,6 +26,7 @@ use telemetry::{Traffic, TrafficKind, TrafficSource};
 
 use crate::idle_timer::IdleTimer;
 use crate::listing::Format;
+use crate::network_advice::NetworkAdvice;
 use crate::problem::{IdleTimeout, NoCredentials, Refusal, TransportError};
 
 /// Connect timeout for the metadata service of a cloud. If that service exists, it is close by.
@@ -55,6 +56,7 @@ pub(crate) struct Service {
     /// The current factor for the idle timeout of large uploads.
     timeout_factor: Arc<AtomicU32>,
     credentials: Credentials,
+    advice: Arc<NetworkAdvice>,
     role: Role,
 }
 
@@ -118,6 +120,7 @@ impl Service {
         timeout: Duration,
         credentials: Credentials,
         proxy: Option<Proxy>,
+        advice: NetworkAdvice,
     ) -> anyhow::Result<Self> {
         // The idle timeout also covers connecting, so there is no connect timeout.
         let client = http_client::Client::new(move |builder| match &proxy {
@@ -134,6 +137,7 @@ impl Service {
             timeout,
             timeout_factor: Arc::new(AtomicU32::new(1)),
             credentials,
+            advice: Arc::new(advice),
             role: Role::Store,
         })
     }
@@ -161,7 +165,7 @@ impl Service {
         let client = self
             .client
             .for_url(url.as_str())
-            .map_err(|error| broken(&server, error))?;
+            .map_err(|error| self.unreachable(&server, error))?;
         let is_large = body.size_hint().lower() > LARGE_BYTES;
         let moved = Arc::new(AtomicU64::new(0));
         let body = self.counted(body, &moved, |counters| &counters.sent, None);
@@ -171,8 +175,8 @@ impl Service {
 
         let response = self.wait(client.execute(request), &moved, is_large).await;
         let response = response
-            .map_err(|waited| silent(&server, waited))?
-            .map_err(|error| broken(&server, error.into()))?;
+            .map_err(|waited| silent(&server, waited, self.advice.for_silence()))?
+            .map_err(|error| self.unreachable(&server, error.into()))?;
 
         let is_token = path == METADATA_TOKEN_PATH;
         if is_error(response.status()) && !is_token {
@@ -183,9 +187,14 @@ impl Service {
             server: server.clone(),
             idle_timer: IdleTimer::new(self.timeout),
         };
-        let body = body.map_err(move |error| broken(&server, error.into()));
+        let body = body.map_err(move |error| broken(&server, error.into(), ""));
         let body = self.counted(body, &moved, |counters| &counters.received, Some(sender));
         Ok(HttpResponse::from_parts(parts, HttpResponseBody::new(body)))
+    }
+
+    fn unreachable(&self, server: &str, error: http_client::Error) -> HttpError {
+        let advice = self.advice.for_error(&error);
+        broken(server, error, advice)
     }
 
     /// Names the service from which a request fetches credentials. `None` for a request to the store.
@@ -282,6 +291,8 @@ impl HttpConnector for Service {
         Ok(HttpClient::new(Self {
             client,
             timeout: self.credentials.metadata_timeout,
+            // Requests to a metadata service never pass a proxy.
+            advice: Arc::default(),
             role: Role::Metadata,
             ..self.clone()
         }))
@@ -392,18 +403,26 @@ async fn read_error(
     Err(HttpError::new(HttpErrorKind::Unknown, refusal))
 }
 
-fn silent(server: &str, waited: Duration) -> HttpError {
-    let server = server.to_owned();
-    HttpError::new(HttpErrorKind::Timeout, IdleTimeout { server, waited })
+fn silent(server: &str, waited: Duration, advice: &str) -> HttpError {
+    let timeout = IdleTimeout {
+        server: server.to_owned(),
+        waited,
+        advice: advice.to_owned(),
+    };
+    HttpError::new(HttpErrorKind::Timeout, timeout)
 }
 
-fn broken(server: &str, error: http_client::Error) -> HttpError {
+fn broken(server: &str, error: http_client::Error, advice: &str) -> HttpError {
     let kind = match error {
         http_client::Error::NotSent(_) => HttpErrorKind::Connect,
         http_client::Error::Lost(_) => HttpErrorKind::Interrupted,
     };
-    let server = server.to_owned();
-    HttpError::new(kind, TransportError { server, error })
+    let error = TransportError {
+        server: server.to_owned(),
+        error,
+        advice: advice.to_owned(),
+    };
+    HttpError::new(kind, error)
 }
 
 // === impl CountingBody ===
@@ -426,7 +445,7 @@ impl<B: Body<Data = Bytes, Error = HttpError> + Unpin> Body for CountingBody<B> 
                 && let Poll::Ready(waited) = idle_timer.poll_tick(context)
             {
                 if idle_timer.has_expired() {
-                    return Poll::Ready(Some(Err(silent(server, waited))));
+                    return Poll::Ready(Some(Err(silent(server, waited, ""))));
                 }
             }
         }

@@ -401,3 +401,32 @@ async fn a_failure_of_sts_is_not_blamed_on_the_store() {
         assert!(!problem.reason.contains("private"), "{problem:?}");
     }
 }
+
+#[tokio::test]
+async fn a_failed_connection_names_our_variable_if_only_the_usual_one_is_set() {
+    const USUAL: (&str, &str) = ("https_proxy", "http://user:hunter2@proxy.test");
+    let silent = Server::start(|_| (200, String::new()));
+    silent.set_open(false);
+    let refusing = testing::free_address();
+    let own_proxy = format!("http://{refusing}");
+
+    for address in [silent.address, refusing] {
+        for (variables, has_advice) in [
+            (&[][..], false),
+            (&[USUAL], true),
+            (&[USUAL, ("AWS_PROXY_URL", &own_proxy)], false),
+            (&[("AWS_CA_BUNDLE", "/ca.pem")], false),
+        ] {
+            let variables = [&S3_CREDENTIALS[..], variables].concat();
+            let config = StoreConfig {
+                timeout: Duration::from_millis(300),
+                ..config("s3", Some(format!("http://{address}")), &variables)
+            };
+            let reason = problem(&config).await.reason;
+            let advice = "https_proxy is ignored, so set AWS_PROXY_URL";
+            assert_eq!(reason.contains(advice), has_advice, "{reason}");
+            assert_eq!(reason.contains("is ignored"), has_advice, "{reason}");
+            assert!(!reason.contains("hunter2"), "{reason}");
+        }
+    }
+}
