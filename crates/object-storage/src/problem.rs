@@ -127,16 +127,19 @@ impl Problem {
             .is_some_and(|it| it.status == 401 || codes.contains(&it.code.as_str()))
     }
 
-    /// Whether the store does not know the key, finds the signature wrong, or rejects the token. Unlike a missing
-    /// permission, this concerns every request.
+    /// Whether this process cannot authenticate: it has no credentials, the store rejects them, or its clock is wrong.
+    /// Unlike a missing permission, this concerns every request.
     #[must_use]
-    pub fn is_rejected_key(error: &object_store::Error) -> bool {
+    pub fn is_unauthenticated(error: &object_store::Error) -> bool {
         let codes = [
             "AuthenticationFailed",
+            "RequestExpired",
+            "RequestTimeTooSkewed",
             "SignatureDoesNotMatch",
             "TokenRefreshRequired",
         ];
         Self::is_about_credentials(error)
+            || causes(error).any(|cause| cause.is::<NoCredentials>())
             || causes(error)
                 .find_map(|cause| cause.downcast_ref::<Refusal>())
                 .is_some_and(|it| codes.contains(&it.code.as_str()))
@@ -227,7 +230,7 @@ impl Refusal {
     /// Advice for users, for errors whose names do not suggest the fix.
     fn advice(&self) -> Option<String> {
         let advice = match self.code.as_str() {
-            "RequestTimeTooSkewed" => "set the clock of this machine",
+            "RequestExpired" | "RequestTimeTooSkewed" => "set the clock of this machine",
             "ExpiredToken" | "TokenRefreshRequired" | "InvalidToken" => {
                 "the credentials have expired; set new ones and restart"
             }

@@ -208,7 +208,7 @@ pub(crate) fn version(object: &ObjectMeta) -> String {
 #[error("{}", .problem.reason)]
 pub(crate) struct StoreError {
     problem: Problem,
-    pub(crate) is_rejected_key: bool,
+    pub(crate) is_unauthenticated: bool,
 }
 
 impl StoreError {
@@ -236,7 +236,7 @@ pub(crate) async fn with_retries<T>(request: impl AsyncFn() -> Result<T>) -> Res
         if problem.kind != ProblemKind::Unavailable || attempt == crate::storage::blobs::TRIES {
             bail!(StoreError {
                 problem,
-                is_rejected_key: Problem::is_rejected_key(cause)
+                is_unauthenticated: Problem::is_unauthenticated(cause)
             });
         }
         tokio::time::sleep(crate::storage::blobs::RETRY * attempt).await;

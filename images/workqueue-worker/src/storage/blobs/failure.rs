@@ -1,7 +1,8 @@
 //! Distinguishes a store that is temporarily unavailable from one that refuses a request.
 //!
 //! A worker waits for the first, and its item loses no attempt. The second is a failure of the item, because the
-//! same request would fail again. A rejected key counts as unavailable, because no item is to blame for it.
+//! same request would fail again. Missing or rejected credentials and a wrong clock count as unavailable, because no
+//! item is to blame for them.
 
 use std::io;
 
@@ -26,8 +27,8 @@ const NAME_ERRORS: [io::ErrorKind; 6] = [
 pub(super) fn count(outcomes: &Outcomes, error: &Error) {
     let Some(error) = of_store(error) else { return };
     if !is_about_name(error) || system_error(error) == Some(io::ErrorKind::PermissionDenied) {
-        let remedy = if Problem::is_rejected_key(error) {
-            "give this process valid credentials for the store in `blobs`; items wait until then"
+        let remedy = if Problem::is_unauthenticated(error) {
+            "give this process valid credentials for the store in `blobs`, and a correct clock; items wait until then"
         } else {
             "check the address, permissions and free space of the store in `blobs`, or of --state"
         };
@@ -47,7 +48,7 @@ pub(super) fn explained(error: Error) -> Error {
         return error;
     };
     let Problem { kind, reason, .. } = Problem::new(of_store);
-    if Problem::is_rejected_key(of_store) {
+    if Problem::is_unauthenticated(of_store) {
         return error.context(Unavailable(format!("{REJECTED_STORE_KEY}: {reason}")));
     }
     let is_transient = matches!(kind, ProblemKind::Silent | ProblemKind::Unavailable);

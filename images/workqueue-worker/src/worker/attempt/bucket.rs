@@ -188,7 +188,7 @@ impl<'a> BucketTarget<'a> {
     fn explained(&self, error: Error, key: &Key) -> Error {
         let failed = format!("publishing {} failed", self.bucket.url_of(key));
         let may_pass = |error: &StoreError| {
-            error.is_transient() || error.is_rejected_key && self.attempt.executors.is_service
+            error.is_transient() || error.is_unauthenticated && self.attempt.executors.is_service
         };
         if error.downcast_ref().is_some_and(may_pass) {
             // This error of the system returns the item to the queue without the loss of an attempt.
