@@ -24,9 +24,7 @@ use tokio::time::timeout;
 pub(crate) use self::failover::may_be_repeated;
 use self::limits::{ClaimTimeouts, ResponseLimits};
 use self::routes::{Route, Routes};
-use crate::protocol::calls::{
-    BUCKETS, HOST_HEADER, INCLUDE_HEADER, QUEUE_HEADER, USAGE, pairs, sent,
-};
+use crate::protocol::calls::{BUCKETS, INCLUDE_HEADER, QUEUE_HEADER, USAGE, pairs, sent};
 use crate::protocol::refusal::RefusalKind;
 use crate::protocol::reply::{ReplyReceiver, ReplyTo, UNAVAILABLE, Unavailable, typed};
 use crate::protocol::source::Source;
@@ -192,23 +190,18 @@ impl Client {
     async fn call_at(&self, route: &Route, request: Request) -> Result<Reply, Error> {
         let limits = ResponseLimits::of(&request, &self.claim_timeouts);
         let is_claim = matches!(request, Request::Claim(_));
-        let host = match &request {
-            Request::Claim(claim) => claim.host.clone(),
-            _ => None,
-        };
+        let headers = crate::protocol::headers::of_request(&request);
         let Some((method, path, value)) = sent(request) else {
             return Err(Error::Lost(
                 "this request is only possible inside the process of the queue".to_owned(),
             ));
         };
-        let mut http_request = match method {
+        let http_request = match method {
             "get" => self.request(route, Method::GET, &path, &pairs(&value)),
             _ if value.is_null() => self.request(route, Method::POST, &path, &[]),
             _ => self.request(route, Method::POST, &path, &[]).json(&value),
         };
-        if let Some(host) = host {
-            http_request = http_request.header(HOST_HEADER, host);
-        }
+        let http_request = http_request.headers(headers);
         let Ok(response) = timeout(limits.wait, self.execute(http_request)).await else {
             self.traffic.errors.fetch_add(1, Relaxed);
             if is_claim {

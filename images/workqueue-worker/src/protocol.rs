@@ -2,6 +2,7 @@
 
 pub(crate) mod blobs;
 pub(crate) mod calls;
+pub(crate) mod headers;
 pub(crate) mod outcome;
 pub(crate) mod refusal;
 pub(crate) mod reply;

@@ -752,8 +752,8 @@ impl Worker {
             self.pause();
         }
 
-        if let Some(error) = finished.worker_error {
-            self.set_error(error);
+        if let Some(error) = &finished.worker_error {
+            self.set_error(error.clone());
         }
         let mut outcome = finished.outcome;
         if let Some(reason) = finished.lost_output.into_inner() {
@@ -762,6 +762,7 @@ impl Worker {
         }
         let report = Report {
             log_key: finished.log_key,
+            worker_error: finished.worker_error,
             ..Report::new(item, outcome)
         };
         report.with_usage(item, finished.usage)

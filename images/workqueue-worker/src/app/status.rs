@@ -25,6 +25,7 @@ const BETWEEN_ITEMS_MAX: Duration = Duration::from_secs(2);
 
 pub(super) const REPAIR_QUEUE: &str =
     "check the free space and permissions of --state, and the server of --store";
+const REMOVE_CAUSE: &str = "remove the cause; the queue retries by itself";
 pub(super) const REPAIR_WORKER: &str =
     "check this worker's disk, limits and access to the blob store; it retries by itself";
 
@@ -114,6 +115,11 @@ pub(super) fn describe_worker(worker: &Worker, facts: &mut Facts) {
 fn add_queue(status: &Status, list: &WorkerList, is_progressing: bool, facts: &mut Facts) {
     facts.set_subject(&status.pipeline);
     let can_start = |stage: &StageStatus| stage.paused.is_none() && stage.count(State::Ready) > 0;
+    let postponement = status
+        .stages
+        .iter()
+        .flat_map(StageStatus::postponements)
+        .next();
     let known = list
         .workers
         .iter()
@@ -123,13 +129,7 @@ fn add_queue(status: &Status, list: &WorkerList, is_progressing: bool, facts: &m
         let text = format!("{known} known; further ones may exist");
         facts.note("workers", &text);
     } else if known == 0 && !is_progressing && status.stages.iter().any(can_start) {
-        let remedy = "start a worker with `work --url`, or read the workers' own status";
-        let cause = if list.workers.is_empty() {
-            "none, although items are ready"
-        } else {
-            "all paused, although items are ready"
-        };
-        facts.report(Level::Trouble, "workers", cause, remedy);
+        report_lack_of_workers(list, postponement.as_deref(), facts);
     } else {
         facts.note("workers", &known.to_string());
     }
@@ -142,22 +142,25 @@ fn add_queue(status: &Status, list: &WorkerList, is_progressing: bool, facts: &m
     let remedy = "read their errors with `logs`, then `requeue` or `cancel` them";
     facts.report(level, "dead-lettered items", &failed.to_string(), remedy);
     add_stalled_stages(&status.stages, facts);
-    if let Some(cause) = status
-        .stages
-        .iter()
-        .flat_map(StageStatus::postponements)
-        .next()
-    {
-        facts.report(
-            Level::Warning,
-            "postponed items",
-            &cause,
-            "remove the cause; the queue retries by itself",
-        );
+    if let Some(cause) = postponement {
+        facts.report(Level::Warning, "postponed items", &cause, REMOVE_CAUSE);
     }
 
     facts.add_table(worker_table(list));
     facts.add_table(stage_table(&status.stages));
+}
+
+/// Reports that no worker takes the ready items. A further worker would not help one that has returned an item.
+fn report_lack_of_workers(list: &WorkerList, postponement: Option<&str>, facts: &mut Facts) {
+    const START_WORKER: &str = "start a worker with `work --url`, or read the workers' own status";
+    const ALL_PAUSED: &str = "all paused, although items are ready";
+
+    let (cause, remedy) = match postponement {
+        _ if list.workers.is_empty() => ("none, although items are ready".to_owned(), START_WORKER),
+        Some(postponement) => (format!("{ALL_PAUSED}; {postponement}"), REMOVE_CAUSE),
+        None => (ALL_PAUSED.to_owned(), START_WORKER),
+    };
+    facts.report(Level::Trouble, "workers", &cause, remedy);
 }
 
 /// Reports the first stage that waits for dead-lettered items, the first paused one, and the first that lacks workers.
@@ -183,7 +186,9 @@ fn add_stalled_stages(stages: &[StageStatus], facts: &mut Facts) {
     }
 
     let waited = |stage: &StageStatus| Duration::from_millis(stage.waited_ms);
-    let mut active = stages.iter().filter(|stage| stage.paused.is_none());
+    let mut active = stages
+        .iter()
+        .filter(|stage| stage.paused.is_none() && stage.postponed.is_empty());
     if let Some(stage) = active.find(|stage| waited(stage) > WAITED_LONG) {
         let cause = format!(
             "an item of stage {} has waited for {}",

@@ -27,8 +27,6 @@ pub(crate) type Call = management::calls::Call<Scope, fn(&Received) -> Result<Re
 pub(crate) const QUEUE_HEADER: &str = "wq-queue";
 /// Header with the names of the optional members that a client wants, separated by commas.
 pub(crate) const INCLUDE_HEADER: &str = "wq-include";
-/// Header of a claim with the worker's host name.
-pub(crate) const HOST_HEADER: &str = "wq-host";
 /// Name of the CPU time and memory of a failed attempt.
 pub(crate) const USAGE: &str = "usage";
 /// A worker with this name in [`INCLUDE_HEADER`] gets items of stages that publish to a bucket.

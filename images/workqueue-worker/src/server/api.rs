@@ -35,9 +35,7 @@ use tokio::sync::watch;
 
 use crate::inputs::deps::DepsError;
 use crate::protocol::blobs::{BlobExists, BlobKeys};
-use crate::protocol::calls::{
-    CALLS, Call, HOST_HEADER, INCLUDE_HEADER, QUEUE_HEADER, Received, SUBMITTED,
-};
+use crate::protocol::calls::{CALLS, Call, INCLUDE_HEADER, QUEUE_HEADER, Received, SUBMITTED};
 use crate::protocol::outcome::RunOutcome;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::{Scope, Tokens};
@@ -136,11 +134,8 @@ impl Api {
             (call.handler)(&received).map_err(|error| Problem::bad_request(error.to_string()))?;
         drop(received.body);
         refuse_dangerous(&request)?;
+        crate::protocol::headers::add_to_request(headers, &mut request);
         if let Request::Claim(claim) = &mut request {
-            claim.host = headers
-                .get(HOST_HEADER)
-                .and_then(|host| host.to_str().ok())
-                .map(str::to_owned);
             buckets::limit(self, claim, headers).await?;
         }
 

@@ -12,6 +12,7 @@ mod certificates;
 mod commands;
 mod config_errors;
 mod contract;
+mod credentials;
 mod directory;
 mod each_flags;
 mod fleet;

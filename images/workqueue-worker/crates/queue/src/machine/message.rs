@@ -4,7 +4,7 @@ mod choice;
 mod overview;
 mod rerun;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 
 use schemars::JsonSchema;
@@ -442,6 +442,9 @@ pub struct Report {
     pub log_key: Option<String>,
     /// CPU time and memory of the attempt.
     pub usage: Option<Usage>,
+    /// Why the worker returns the item, if it cannot run any. It travels in a header, because earlier queues refuse
+    /// unknown members.
+    pub worker_error: Option<String>,
 }
 
 /// How an attempt has ended.
@@ -500,6 +503,7 @@ impl Report {
             outcome,
             log_key: None,
             usage: None,
+            worker_error: None,
         }
     }
 

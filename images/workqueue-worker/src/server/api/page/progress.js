@@ -106,11 +106,11 @@ function stageNote(stage, coming) {
     notes.push(`Waits for ${count(blockedBy, 'dead-lettered item')}. Retry, cancel, or set "on_dead: skip".`);
   }
   if (coming > 0) notes.push(`Still in earlier stages: ${count(coming, 'item')}.`);
-  if (!paused && items.ready > 0 && waitedMs > WAITED_LONG_MS) {
+  const [postponed] = Object.values(stage.postponed ?? {});
+  if (!paused && !postponed && items.ready > 0 && waitedMs > WAITED_LONG_MS) {
     notes.push(`No worker was free for ${duration(waitedMs)}. Are there enough workers?`);
   }
   if (items.delayed > 0) notes.push(`${count(items.delayed, 'item')} will be tried again later.`);
-  const [postponed] = Object.values(stage.postponed ?? {});
   if (postponed) notes.push(`Postponed: ${postponed}.`);
   if (unrouted > 0) notes.push(`${count(unrouted, 'file')} matched no route.`);
   if (outdated > 0) notes.push(`${count(outdated, 'result')} were made by an earlier version of this stage.`);

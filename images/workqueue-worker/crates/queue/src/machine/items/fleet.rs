@@ -87,13 +87,21 @@ impl Fleet {
     }
 
     pub(crate) fn note_failure(&mut self, item: &Item, failure: &Failure, now: WallMs) {
+        let is_postponed = failure.verdict == Verdict::Postponed;
+        self.set_postponement(item, is_postponed.then(|| failure.cause.clone()));
+        if is_postponed {
+            self.see(&item.worker, now).postponed_at = now;
+        }
+    }
+
+    /// Replaces the cause for which an item waits.
+    pub(crate) fn set_postponement(&mut self, item: &Item, cause: Option<String>) {
         let named = self.postponed.entry(item.stage.clone()).or_default();
         named.remove(&item.id);
-        if failure.verdict == Verdict::Postponed {
-            if named.len() < NAMED_MAX {
-                named.insert(item.id.clone(), failure.cause.clone());
-            }
-            self.see(&item.worker, now).postponed_at = now;
+        if let Some(cause) = cause
+            && named.len() < NAMED_MAX
+        {
+            named.insert(item.id.clone(), cause);
         }
     }
 

@@ -52,7 +52,10 @@ impl Transaction<'_> {
                 failure.usage = failure.usage.or(report.usage);
                 self.failed(stage, item, failure)?;
             }
-            Outcome::Released => self.enqueue(stage, item)?,
+            Outcome::Released => {
+                self.fleet.set_postponement(&item, report.worker_error);
+                self.enqueue(stage, item)?;
+            }
         }
         Ok(true)
     }
