@@ -143,7 +143,7 @@ pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
         runtime.clone(),
     );
     let job = EachJob {
-        command_since: command_since(&each, &state, opened_at)?,
+        command_since: command_since(&each, &state, broker)?,
         is_restart: runtime.block_on(was_killed(&each, broker, opened_at))?,
         check: Mutex::new(OutputCheck::below(&each.output)),
         each,
@@ -171,10 +171,10 @@ fn preview_prune(
 ) -> Result<()> {
     let copy =
         StateCopy::of(state).with_context(|| format!("copying {} failed", state.display()))?;
-    let since = command_since(each, &copy.path, clock::now())?;
     let Session {
         broker, runtime, ..
     } = &open(loaded, each, &copy.path)?;
+    let since = command_since(each, &copy.path, broker)?;
     compare_with_known(each, &mut planned, broker)?;
     for files in planned.chunks(CHUNK) {
         broker.ask_blocking(submission(each, files))?;
@@ -304,7 +304,8 @@ impl Job for EachJob {
                 page.end(outcome.clone());
             }
             if has_ended_by_itself {
-                self.session.runtime.block_on(self.each.notify(&outcome));
+                let notifying = self.each.notify(&outcome);
+                self.session.runtime.block_on(notifying);
             }
         }
     }

@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use parking_lot::Mutex;
-use queue::name::decoded;
-use queue::{Item, Request, State};
+use queue::name::{decoded, decoded_path};
+use queue::{Item, Outcome, Report, Request, State};
 
+use crate::clock;
 use crate::each::Each;
 use crate::protocol::reply::ReplyReceiver;
 use crate::protocol::source::{Output, OutputTaken, Source};
@@ -65,10 +66,31 @@ impl EachSource {
             runtime,
         }
     }
+
+    /// An exclusive worker computes no digests, so `--prune` recognises an edited output by its change time.
+    fn add_change_times(&self, report: &mut Report) {
+        let Outcome::Done(files) = &report.outcome else {
+            return;
+        };
+        for file in files {
+            let path = self.each.output.join(decoded_path(&file.name));
+            if let Ok(metadata) = path.symlink_metadata() {
+                let changed_at = clock::changed_at(&metadata);
+                report.change_times.insert(file.name.clone(), changed_at);
+            }
+        }
+    }
 }
 
 impl Source for EachSource {
-    fn send(&self, request: Request) -> ReplyReceiver {
+    fn send(&self, mut request: Request) -> ReplyReceiver {
+        if let Request::Report(reports) = &mut request
+            && self.is_exclusive
+        {
+            for report in reports {
+                self.add_change_times(report);
+            }
+        }
         self.local.send(request)
     }
 

@@ -49,15 +49,18 @@ pub(crate) fn compare_with_known(
     Ok(())
 }
 
-/// Since when all calls have had this command line, in milliseconds since 1970. Users run several commands into one
-/// directory, and the outputs of another command are not obsolete.
-pub(crate) fn command_since(each: &Each, state: &Path, now: WallMs) -> Result<WallMs> {
+/// Since when all calls have had this command line. Users run several commands into one directory, and the outputs of
+/// another command are not obsolete.
+///
+/// This is the queue's time, like that in the records of outputs. The queue stores it, so it never goes back.
+pub(crate) fn command_since(each: &Each, state: &Path, broker: &Broker) -> Result<WallMs> {
     let path = state.join(side_files::COMMAND_SINCE);
     let prefix = format!("{:016x} ", hash(&each.command_in_ids));
     let text = fs::read_to_string(&path).unwrap_or_default();
     if let Some(Ok(since_ms)) = text.strip_prefix(&prefix).map(str::parse) {
         return Ok(WallMs::new(since_ms));
     }
+    let now = broker.opened_at();
     fs::write(&path, format!("{prefix}{}", now.ticks()))
         .with_context(|| format!("writing {} failed", path.display()))?;
     Ok(now)

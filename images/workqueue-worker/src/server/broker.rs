@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use queue::ask::Ask;
 use queue::pipeline::Pipeline;
 use queue::{Counters, Item, Outcome, Reply, Report, Request, Status};
+use timestamps::WallMs;
 use tokio::sync::{oneshot, watch};
 
 use self::latencies::Latencies;
@@ -40,6 +41,7 @@ const ENDED_WITHIN: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct Broker {
     messages: Sender<Message>,
+    opened_at: WallMs,
     latest: Arc<Latest>,
     /// See [`QueueStore::shared_name`].
     pub(crate) shared_name: Option<Arc<str>>,
@@ -138,8 +140,9 @@ impl Broker {
         handle: &Handle,
     ) -> Result<Self> {
         let (sender, receiver) = channel();
-        let broker = Self {
+        let mut broker = Self {
             messages: sender,
+            opened_at: WallMs::ZERO,
             latest: Arc::new(Latest {
                 service: watch::Sender::new(Service::Here),
                 statistics: NamedMutex::new("queue figures", Statistics::default()),
@@ -152,9 +155,23 @@ impl Broker {
             shared_name: store.shared_name().map(Arc::from),
             runtime: tokio::runtime::Handle::current(),
         };
-        let thread = QueueThread::open(store, pipeline, &broker, receiver, tokens, handle)?;
+        let thread = QueueThread::open(
+            store,
+            pipeline,
+            &broker,
+            receiver,
+            tokens,
+            handle,
+        )?;
+        broker.opened_at = thread.opened_at();
         handle.spawn_thread("queue", move || thread.run())?;
         Ok(broker)
+    }
+
+    /// The queue's time when this process opened it. All that earlier processes have stored is older, and nothing that
+    /// this one stores is, whatever the system's clock does.
+    pub(crate) fn opened_at(&self) -> WallMs {
+        self.opened_at
     }
 
     /// Sends a request, and waits for the reply. The changes are on the disk then.

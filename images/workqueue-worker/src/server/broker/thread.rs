@@ -40,7 +40,7 @@ use super::{
 use crate::clock;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::Tokens;
-use crate::server::notify::Notifier;
+use crate::server::notify::{Notifier};
 
 const LOG_TARGET: &str = "workqueue_worker::broker::thread";
 /// Most requests in one transaction.
@@ -126,10 +126,11 @@ impl QueueThread {
 
         let broker_of_notifier = broker.clone();
         let send = Box::new(move |request| broker_of_notifier.send(request));
+        let after_stored_times = queue.now() + Duration::from_millis(1);
         let mut thread = Self {
             store,
             // Opening takes time, and the times of outputs are compared with this clock.
-            clock: QueueClock::starting_at(queue.now().max(clock::now())),
+            clock: QueueClock::starting_at(after_stored_times.max(clock::now())),
             queue,
             closed: None,
             other_pipeline: None,
@@ -157,6 +158,10 @@ impl QueueThread {
             info!(target: LOG_TARGET, "this process serves the queue");
         }
         Ok(thread)
+    }
+
+    pub(super) fn opened_at(&self) -> WallMs {
+        self.clock.origin
     }
 
     pub(super) fn run(mut self) {

@@ -199,7 +199,12 @@ pub(crate) fn is_as_published(path: &Path, published: &PublishedFile) -> io::Res
         return Ok(sha256(path)? == published.digest);
     }
     // Unlike the modification time, the change time cannot be set back.
-    Ok(clock::changed_at(&metadata) <= published.at + ROUNDING)
+    let changed_at = clock::changed_at(&metadata);
+    Ok(match published.changed_at {
+        Some(recorded) => changed_at == recorded,
+        // The record of an earlier version has only the queue's time, which differs after a step of the clock.
+        None => changed_at <= published.at + ROUNDING,
+    })
 }
 
 fn sha256(path: &Path) -> io::Result<Digest> {

@@ -445,6 +445,8 @@ pub struct Report {
     /// Why the worker returns the item, if it cannot run any. It travels in a header, because earlier queues refuse
     /// unknown members.
     pub worker_error: Option<String>,
+    /// The change time (`ctime`) of each published file, by its name. Only a worker in the queue's process sets it.
+    pub change_times: BTreeMap<String, WallMs>,
 }
 
 /// How an attempt has ended.
@@ -504,6 +506,7 @@ impl Report {
             log_key: None,
             usage: None,
             worker_error: None,
+            change_times: BTreeMap::new(),
         }
     }
 

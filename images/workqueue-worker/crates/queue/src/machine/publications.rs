@@ -23,6 +23,8 @@ pub(super) mod overwrites;
 mod overwritten_inputs;
 pub(super) mod variant;
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
@@ -169,6 +171,7 @@ impl<'a> Publications<'a> {
         &mut self,
         item: &mut Item,
         files: &[File],
+        change_times: &BTreeMap<String, WallMs>,
         was_announced: bool,
     ) -> Result<()> {
         let Some(directory) = self.layout.replace_directory(item) else {
@@ -186,7 +189,7 @@ impl<'a> Publications<'a> {
                 }
             }
         }
-        self.record_outputs(item, directory, files)
+        self.record_outputs(item, directory, files, change_times)
     }
 
     /// Keeps versions before `origin` from overwriting the files of a finished item.

@@ -44,8 +44,12 @@ impl Transaction<'_> {
         match report.outcome {
             Outcome::Done(files) => {
                 item.usage = report.usage;
-                self.publications()
-                    .confirm(&mut item, &files, lease.is_publishing)?;
+                self.publications().confirm(
+                    &mut item,
+                    &files,
+                    &report.change_times,
+                    lease.is_publishing,
+                )?;
                 self.done(stage, item, files)?;
             }
             Outcome::Failed(mut failure) => {

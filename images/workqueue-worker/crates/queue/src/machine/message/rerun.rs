@@ -110,6 +110,14 @@ pub struct PublishedFile {
     #[serde(rename = "at_ms")]
     #[schemars(with = "u64")]
     pub at: WallMs,
+    /// For a file without a digest: its change time (`ctime`) after it was published, in milliseconds since 1970.
+    #[serde(
+        default,
+        rename = "changed_at_ms",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schemars(with = "Option<u64>")]
+    pub changed_at: Option<WallMs>,
     /// The requested item for whose input the file is left over. Empty after a `reduce`.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub input: ItemId,

@@ -1,6 +1,6 @@
 //! Records which files each input has published, to find those that its current version does not write any more.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,7 @@ impl Publications<'_> {
         item: &Item,
         directory: &str,
         files: &[File],
+        change_times: &BTreeMap<String, WallMs>,
     ) -> Result<()> {
         let run = item.is_of_reduce().then(|| item.run.clone());
         let owner = match &run {
@@ -61,6 +62,7 @@ impl Publications<'_> {
                     size: file.size,
                     digest: last.map(|it| it.digest).unwrap_or_default(),
                     at: self.now,
+                    changed_at: change_times.get(&file.name).copied(),
                     ..PublishedFile::default()
                 },
                 item: item.id.clone(),

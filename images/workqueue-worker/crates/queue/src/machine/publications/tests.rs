@@ -82,7 +82,7 @@ impl Fixture {
             other => panic!("{other:?}"),
         }
         self.publications()
-            .confirm(&mut item, &[file(name)], true)
+            .confirm(&mut item, &[file(name)], &BTreeMap::new(), true)
             .unwrap();
         item.state = State::Done;
         write(&mut self.records, &key::item(&item.id), &item).unwrap();
