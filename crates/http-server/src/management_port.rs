@@ -2,6 +2,7 @@
 //!
 //! Unlike a [`crate::Listener`], these sockets are never closed, and they may use the reserved file descriptors.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::Context;
 use std::time::Duration;
@@ -55,7 +56,9 @@ impl ManagementPort {
 
     /// Accepts TCP connections forever, and serves each in a task of `tasks`.
     pub async fn serve_tcp(self, socket: TcpListener, router: Router, tasks: TaskTracker) {
-        let serve = |stream, address, slot| {
+        let serve = |stream, mut address: SocketAddr, slot| {
+            // A listener on both families sees an IPv4 client as `::ffff:A.B.C.D`.
+            address.set_ip(address.ip().to_canonical());
             let peer = Some(Peer::Tcp(address));
             serve(stream, slot, peer, router.clone(), self.life_max)
         };

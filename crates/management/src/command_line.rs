@@ -9,7 +9,7 @@ use operator_tools::pod::memory;
 use operator_tools::{ctl, healthcheck, replicate};
 use settings::{
     CommandLine, ConfigError, Effective, Environment, FileSettings, Image, LoadError, Location,
-    Resolved, typed_value,
+    Resolved, listen_address, typed_value,
 };
 
 pub mod help;
@@ -265,9 +265,8 @@ fn healthcheck_request(
     let (location, value) = command_line
         .unchecked_value("probe-addr", typed, settings)
         .unwrap_or((Location::Start, String::new()));
-    let addr = value
-        .parse()
-        .map_err(|_| ConfigError::new(location, None, &value, shared::ADDRESS_EXPECTED))?;
+    let addr = listen_address::parse(&value)
+        .map_err(|_| ConfigError::new(location, None, &value, listen_address::EXPECTED))?;
     Ok(healthcheck::Request {
         addr,
         typed: typed_value(typed, "probe-addr").is_some(),

@@ -33,6 +33,7 @@ pub mod yaml;
 
 pub mod bytes;
 pub mod duration;
+pub mod listen_address;
 mod log_format;
 mod number;
 mod path;

@@ -5,7 +5,6 @@ mod offline;
 mod status;
 mod work;
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -297,11 +296,14 @@ fn bind_statistics(
     workers: &Arc<Workers>,
     handle: &Handle,
 ) -> anyhow::Result<Option<StatsPort>> {
-    if args.stats_port == 0 {
+    let Some(listen) = args.stats_listen() else {
         return Ok(None);
-    }
-    let listen = SocketAddr::new(args.stats_addr, args.stats_port).to_string();
-    let listener = Listener::bind("statistics", &listen, STATISTICS_CONNECTIONS_MAX)?;
+    };
+    let listener = Listener::bind(
+        "statistics",
+        &listen.to_string(),
+        STATISTICS_CONNECTIONS_MAX,
+    )?;
     handle.add_listener(&listener);
     let metrics = handle.image_metrics().clone();
     Ok(Some(StatsPort::new(Arc::clone(workers), metrics, listener)))

@@ -4,7 +4,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use http_server::token::{Scope, TokenFile, Tokens};
 use lifecycle::Plan;
@@ -12,11 +12,8 @@ use operator_tools::replicate;
 use settings::secret::redact_one;
 use settings::{
     ConfigError, Effective, Environment, Image, LoadError, Location, LogFormat, duration,
+    listen_address,
 };
-
-/// Describes a valid socket address in error messages.
-pub(super) const ADDRESS_EXPECTED: &str =
-    "an address and a port, such as 127.0.0.1:9600 or [::1]:9600";
 
 /// The shared flags, typed and checked against each other.
 // The ID of each flag is its long name. `add_flags` sets the default addresses, which depend on the image.
@@ -32,11 +29,11 @@ pub struct SharedArgs {
     #[arg(id = "watch-interval", long, value_name = "DURATION", value_parser = duration::parse, default_value = "0s")]
     pub watch_interval: Duration,
     /// Listen address for health checks and metrics (read-only, unauthenticated)
-    #[arg(id = "probe-addr", long, value_name = "ADDR", value_parser = address, required = false)]
+    #[arg(id = "probe-addr", long, value_name = "ADDR", value_parser = listen_address::parse, required = false)]
     pub probe_addr: SocketAddr,
     /// Listen address of the admin interface, which cannot be disabled. A non-loopback address requires
     /// --admin-token-file
-    #[arg(id = "admin-addr", long, value_name = "ADDR", value_parser = address, required = false)]
+    #[arg(id = "admin-addr", long, value_name = "ADDR", value_parser = listen_address::parse, required = false)]
     pub admin_addr: SocketAddr,
     /// Also serve the admin interface on this Unix socket (mode 0600, no token required)
     #[arg(id = "admin-socket", long, value_name = "PATH")]
@@ -222,11 +219,6 @@ impl SharedArgs {
             expected,
         ))
     }
-}
-
-fn address(text: &str) -> anyhow::Result<SocketAddr> {
-    text.parse()
-        .map_err(|_| anyhow!("expected {ADDRESS_EXPECTED}"))
 }
 
 fn filter(text: &str) -> anyhow::Result<String> {

@@ -1,6 +1,6 @@
 //! The command line: all flags of nutcracker, and those that only this proxy has.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -79,9 +79,9 @@ pub(crate) struct Args {
     #[arg(short = 's', long, value_name = "PORT", default_value = "22222")]
     pub stats_port: u16,
 
-    /// IP address of the statistics port
-    #[arg(short = 'a', long, value_name = "ADDR", default_value = "0.0.0.0")]
-    pub stats_addr: IpAddr,
+    /// IP address of the statistics port. :: serves both IPv4 and IPv6, and so does :PORT, which replaces --stats-port
+    #[arg(short = 'a', long, value_name = "ADDR", default_value = "0.0.0.0", value_parser = StatsAddr::parse)]
+    stats_addr: StatsAddr,
 
     /// Ignored; accepted for nutcracker compatibility
     #[arg(
@@ -164,7 +164,34 @@ pub(crate) fn asks_for_commit() -> bool {
     !is_nutcracker && words.any(|word| word == "--version")
 }
 
+/// The value of `--stats-addr`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum StatsAddr {
+    Ip(IpAddr),
+    WithPort(SocketAddr),
+}
+
+impl StatsAddr {
+    fn parse(text: &str) -> Result<Self, &'static str> {
+        if let Ok(ip) = text.parse() {
+            return Ok(Self::Ip(ip));
+        }
+        management::settings::listen_address::parse(text)
+            .map(Self::WithPort)
+            .map_err(|_| "expected an IP address such as 127.0.0.1 or ::, or :PORT")
+    }
+}
+
 impl Args {
+    /// Where the statistics are served. `None` if they are disabled.
+    pub(crate) fn stats_listen(&self) -> Option<SocketAddr> {
+        let address = match self.stats_addr {
+            StatsAddr::Ip(ip) => SocketAddr::new(ip, self.stats_port),
+            StatsAddr::WithPort(address) => address,
+        };
+        (self.stats_port != 0 && address.port() != 0).then_some(address)
+    }
+
     /// Number of worker threads.
     pub(crate) fn worker_count(&self) -> usize {
         match self.workers {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use management::duration;
+use management::settings::listen_address;
 
 use super::values::{self, Restart, StopSteps};
 use crate::hook::Hook;
@@ -21,8 +22,8 @@ pub(crate) struct Args {
     /// Run no program; only wait for SIGTERM or SIGINT, like a pod's pause container
     #[arg(long)]
     pub(crate) idle: bool,
-    /// With --idle: serve the pod's overview at this address, such as 0.0.0.0:9600, and log a link with a token
-    #[arg(long, value_name = "ADDR", value_parser = values::address)]
+    /// With --idle: serve the pod's overview at this address, such as :9600, and log a link with a token
+    #[arg(long, value_name = "ADDR", value_parser = listen_address::parse)]
     pub(crate) pod_page: Option<SocketAddr>,
     /// For `sidecar`: process name to attach to, such as nginx. Default: the main process of the pod's only application
     /// container

@@ -1,6 +1,5 @@
 //! Reads the values of flags. An error describes what was expected.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use management::duration;
@@ -108,13 +107,6 @@ pub(super) fn positive_duration(text: &str) -> Result<Duration, InvalidValue> {
         ));
     }
     Ok(duration)
-}
-
-/// Parses a listen address.
-pub(crate) fn address(text: &str) -> Result<SocketAddr, InvalidValue> {
-    text.parse().map_err(|_| {
-        InvalidValue("expected an IP address and a port, such as 0.0.0.0:9600".to_owned())
-    })
 }
 
 #[cfg(test)]

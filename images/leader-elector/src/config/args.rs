@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use management::duration;
+use management::settings::listen_address;
 
 /// The flags of leader-elector, which the command line, variables or a YAML file can set.
 #[derive(clap::Args, Clone, Debug)]
@@ -124,7 +125,7 @@ pub struct Args {
     pub await_resign: bool,
 
     /// Listen address for other Raft members
-    #[arg(long, value_name = "ADDRESS", default_value = "[::]:4041")]
+    #[arg(long, value_name = "ADDRESS", default_value = "[::]:4041", value_parser = listen_address::parse)]
     pub peer_listen: SocketAddr,
 
     /// Address that other members use if they cannot discover this one. Defaults to its source

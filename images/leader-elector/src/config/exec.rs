@@ -67,7 +67,11 @@ impl ExecConfig {
         env: &dyn Environment,
     ) -> Result<Self, ConfigError> {
         let flags = Flags { args, effective };
-        let (sidecar, _) = values::api_address(&flags)?;
+        let (mut sidecar, _) = values::api_address(&flags)?;
+        if sidecar.starts_with(':') {
+            // An IPv6-only pod has this address too, whereas a container without IPv6 lacks `::1`.
+            sidecar.insert_str(0, "127.0.0.1");
+        }
         let token = match &args.http_token_file {
             Some(path) => Some(files::watched_secret(&flags, "http-token-file", path)?),
             None => None,

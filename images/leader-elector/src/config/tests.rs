@@ -259,7 +259,7 @@ fn the_address_of_the_api_has_several_forms() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("token"), "0123456789abcdef").unwrap();
     let token = format!("--http-token-file {}", dir.path().join("token").display());
-    assert_eq!(listen(&format!("--http :4040 {token}")), "0.0.0.0:4040");
+    assert_eq!(listen(&format!("--http :4040 {token}")), ":4040");
     assert_eq!(listen(&format!("--http host:4040 {token}")), "host:4040");
     for wrong in ["x", "host:", "::1:4040", "[::1:4040", "1.2.3.4:99999"] {
         assert!(

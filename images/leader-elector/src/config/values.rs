@@ -75,8 +75,8 @@ pub(super) fn name(flags: &Flags<'_>, flag: &str, text: &str) -> Result<Arc<str>
 
 /// Returns the address of `--http` as host:port, and whether only this machine can reach it.
 ///
-/// The flag can be `4040`, `:4040`, `0.0.0.0:4040` or `host:port`. The last three have the same
-/// meaning as for the Kubernetes leader-elector. A port alone means the loopback interface.
+/// The flag can be `4040`, `:4040` or `host:port`. A port alone means the loopback interface. `:4040` is returned as it
+/// is, and means all addresses of both families.
 pub(super) fn api_address(flags: &Flags<'_>) -> Result<(String, bool), ConfigError> {
     let text = flags.args.http.trim();
     let invalid = || flags.invalid_value("http", text, "a port, :port or host:port");
@@ -84,7 +84,7 @@ pub(super) fn api_address(flags: &Flags<'_>) -> Result<(String, bool), ConfigErr
         (format!("{}:{port}", Ipv4Addr::LOCALHOST), true)
     } else if let Some(port) = text.strip_prefix(':') {
         let port: u16 = port.parse().map_err(|_| invalid())?;
-        (format!("{}:{port}", Ipv4Addr::UNSPECIFIED), false)
+        (format!(":{port}"), false)
     } else {
         let (host, port) = host_port(text).ok_or_else(invalid)?;
         match host.parse::<IpAddr>() {

@@ -3,13 +3,15 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use management::settings::listen_address;
+
 use crate::trace::traces_url;
 
 /// The flags of this image. The flags that all images have are defined in `management`.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
-    /// Address to listen on for client requests
-    #[arg(long, value_name = "ADDR", default_value = "0.0.0.0:8080")]
+    /// Address to listen on for client requests. :PORT serves both IPv4 and IPv6
+    #[arg(long, value_name = "ADDR", default_value = "0.0.0.0:8080", value_parser = listen_address::parse)]
     pub(crate) listen: SocketAddr,
     /// PEM certificate for serving clients over TLS. Plaintext requests are then rejected
     #[arg(long, value_name = "FILE", requires = "tls_key")]

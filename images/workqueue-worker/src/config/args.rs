@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
+use management::settings::listen_address;
 use queue::StageName;
 use queue_store::QueueStore;
 use queue_store::redis::Contact;
@@ -16,7 +17,7 @@ use crate::protocol::tokens::Tokens;
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
     /// Address of the queue's API and web UI. A non-loopback address requires --token-file
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8650")]
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8650", value_parser = listen_address::parse)]
     pub(crate) listen: SocketAddr,
     /// Directory for queue data and the files of running commands; one per process. Default for `run --each`:
     /// OUT/.workqueue; for `make`: .workqueue

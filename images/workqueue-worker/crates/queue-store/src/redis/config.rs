@@ -46,7 +46,7 @@ pub enum Durability {
 pub enum Contact {
     /// This process has no API, as in `export`.
     Unreachable,
-    /// The API listens on this address, which may be `0.0.0.0`.
+    /// The API listens on this address, which may be `0.0.0.0` or `[::]`.
     Listener(SocketAddr),
     /// The user has set this URL.
     Url(String),

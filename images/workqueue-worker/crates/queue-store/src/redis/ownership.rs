@@ -174,7 +174,7 @@ impl RedisRecords {
         }
         let reason = format!(
             "another process serves the queue, but has the same address {} as this one, so requests cannot be \
-             forwarded; start all processes with `--listen 0.0.0.0:8650` and a --token-file, or give each its own \
+             forwarded; start all processes with `--listen :8650` and a --token-file, or give each its own \
              --advertise-url",
             stored.url
         );
