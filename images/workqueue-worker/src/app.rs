@@ -276,7 +276,13 @@ fn open_queue(
             store = saved_queue.restore_at_start(store)?;
         }
         let blobs = Blobs::open(config.blobs.as_ref(), &blob_dir, &mut store, &runtime)?;
-        let broker = Broker::start(store, config.pipeline.clone(), tokens, handle)?;
+        let broker = Broker::start(
+            store,
+            config.pipeline.clone(),
+            tokens,
+            args.notify_proxy.clone(),
+            handle,
+        )?;
         saved_queue.set_broker(&broker);
         Ok((broker, blobs))
     })

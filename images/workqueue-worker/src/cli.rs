@@ -41,6 +41,7 @@ use crate::client::Client;
 use crate::config::{Args, ClientCommand, ItemArgs, StageArgs, SubmitArgs};
 use crate::protocol::refusal::RefusalKind;
 use crate::protocol::reply::{Unavailable, unless_refused};
+use crate::server::notify::NotifyProxy;
 use crate::worker::attempt::Finished;
 use crate::{IMAGE, print};
 
@@ -64,6 +65,7 @@ struct QueueCommand {
     json: bool,
     /// Whether the command waits for items, and so outlasts any outage of the queue.
     waits: bool,
+    notify_proxy: Option<NotifyProxy>,
 }
 
 /// A command that submits items: `submit` or `make`.
@@ -85,6 +87,7 @@ pub(crate) fn run(command: &ClientCommand, args: &Args) -> Result<ExitCode> {
         policy: Policy::Client,
         json: command.prints_json(),
         waits: command.waits(),
+        notify_proxy: args.notify_proxy.clone(),
     };
     let result = runtime.block_on(async {
         match command {

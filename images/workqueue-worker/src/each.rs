@@ -37,7 +37,7 @@ use crate::inputs::walk::{self, FileFilter};
 use crate::protocol::outcome::RunOutcome;
 use crate::rerun::named::not_written;
 use crate::rerun::outputs::OutputCheck;
-use crate::server::notify::send_with_retries;
+use crate::server::notify::{NotifyProxy, send_with_retries};
 use crate::worker::attempt::{Finished, ItemPaths};
 use crate::{frozen, print};
 
@@ -242,7 +242,7 @@ impl Each {
     }
 
     /// Sends the notification that `--notify` requests.
-    pub(crate) async fn notify(&self, outcome: &RunOutcome) {
+    pub(crate) async fn notify(&self, outcome: &RunOutcome, proxy: Option<&NotifyProxy>) {
         let Some(target) = &self.notify else { return };
         let RunOutcome { done, dead, .. } = *outcome;
         let input = self.input.to_string_lossy();
@@ -253,7 +253,7 @@ impl Each {
         if left > 0 {
             event.text.push_str(&format!(", {left} not processed"));
         }
-        if let Err(error) = send_with_retries(target, &event).await {
+        if let Err(error) = send_with_retries(target, &event, proxy).await {
             self.display
                 .message(&format!("sending the notification failed: {error:#}"));
         }

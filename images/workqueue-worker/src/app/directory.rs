@@ -31,6 +31,7 @@ use crate::protocol::reply::AskError;
 use crate::rerun::outputs::OutputCheck;
 use crate::rerun::{self, obsolete::Examined};
 use crate::server::broker::Broker;
+use crate::server::notify::NotifyProxy;
 use crate::worker::attempt::Finished;
 use crate::{clock, print};
 
@@ -78,6 +79,7 @@ struct EachJob {
     is_restart: bool,
     /// Outputs from before this time belong to another command line.
     command_since: WallMs,
+    notify_proxy: Option<NotifyProxy>,
 }
 
 /// The progress of a run whose complete files are submitted.
@@ -144,6 +146,7 @@ pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
     );
     let job = EachJob {
         command_since: command_since(&each, &state, broker)?,
+        notify_proxy: loaded.args.notify_proxy.clone(),
         is_restart: runtime.block_on(was_killed(&each, broker, opened_at))?,
         check: Mutex::new(OutputCheck::below(&each.output)),
         each,
@@ -304,7 +307,7 @@ impl Job for EachJob {
                 page.end(outcome.clone());
             }
             if has_ended_by_itself {
-                let notifying = self.each.notify(&outcome);
+                let notifying = self.each.notify(&outcome, self.notify_proxy.as_ref());
                 self.session.runtime.block_on(notifying);
             }
         }

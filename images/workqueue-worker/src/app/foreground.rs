@@ -117,7 +117,13 @@ impl Session {
             store.join(&config.pipeline, location, config.retention)?;
         }
         let blobs = Blobs::open(config.blobs.as_ref(), &blob_dir, &mut store, &runtime)?;
-        let broker = Broker::start(store, config.pipeline.clone(), &Tokens::default(), &handle)?;
+        let broker = Broker::start(
+            store,
+            config.pipeline.clone(),
+            &Tokens::default(),
+            loaded.args.notify_proxy.clone(),
+            &handle,
+        )?;
         observe(&handle, &broker, state);
         handle.without_saved_state(no_backup);
         Ok(Self {

@@ -124,6 +124,8 @@ impl Make {
                 policy: Policy::Make,
                 json: false,
                 waits: true,
+                // `make` has no --notify; its queue sends the notifications.
+                notify_proxy: None,
             },
             args: self.args.clone(),
         };

@@ -107,7 +107,7 @@ impl QueueCommand {
                 }
                 self.print_tally(&tally)?;
                 if let Some(target) = target {
-                    Self::notify(target, awaited, &tally).await;
+                    self.notify(target, awaited, &tally).await;
                 }
                 return Ok(FINDING * u8::from(tally.items.dead > 0 || tally.lacks_reduce));
             }
@@ -189,11 +189,11 @@ impl QueueCommand {
     }
 
     /// Sends the notification that `submit --notify` requests.
-    async fn notify(target: &Target, awaited: &Awaited, tally: &Tally) {
+    async fn notify(&self, target: &Target, awaited: &Awaited, tally: &Tally) {
         let run = awaited.runs.first().map_or("", RunName::as_str);
         let items = &tally.items;
         let event = Event::of_submission(run, items.done, items.dead, items.cancelled);
-        if let Err(error) = send_with_retries(target, &event).await {
+        if let Err(error) = send_with_retries(target, &event, self.notify_proxy.as_ref()).await {
             explain(&format!("sending the notification failed: {error:#}"));
         }
     }

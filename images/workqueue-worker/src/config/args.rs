@@ -12,6 +12,7 @@ use queue_store::redis::Contact;
 use super::redis_args::RedisArgs;
 use super::store::{self, StoreLocation};
 use crate::protocol::tokens::Tokens;
+use crate::server::notify::NotifyProxy;
 
 /// The image's own flags.
 #[derive(clap::Args, Clone, Debug)]
@@ -49,6 +50,9 @@ pub(crate) struct Args {
     /// them; workers and clients send the most privileged one
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
+    /// HTTP proxy for the webhooks of `notify` and --notify, such as http://proxy:3128. HTTPS_PROXY is ignored
+    #[arg(long, value_name = "URL", value_parser = NotifyProxy::parse)]
+    pub(crate) notify_proxy: Option<NotifyProxy>,
 }
 
 impl Args {

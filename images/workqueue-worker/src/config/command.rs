@@ -23,7 +23,7 @@ use crate::IMAGE;
 use crate::storage::bucket::local_path;
 
 /// Flags that have an effect only on a process that serves the queue.
-const QUEUE_FLAGS: &[&str] = &["listen", "store", "advertise-url"];
+const QUEUE_FLAGS: &[&str] = &["listen", "store", "advertise-url", "notify-proxy"];
 /// Flags that have an effect only on a worker.
 const WORKER_FLAGS: &[&str] = &["jobs", "shim"];
 /// Flags with which a command finds the data of a queue.
@@ -40,7 +40,7 @@ pub(crate) enum OwnCommand {
     #[command(defer(|run| help::hide(run, &["url"])))]
     Run(Box<RunArgs>),
     /// Run the pipeline of --config or ./pipeline.yml for some files, without a server. A rerun skips what is unchanged
-    #[command(defer(|make| help::show_only(make, &["config", "state", "jobs", "grace"])))]
+    #[command(defer(|make| help::show_only(make, &["config", "state", "jobs", "grace", "notify-proxy"])))]
     Make(MakeArgs),
     /// Serve the queue, and let workers on other machines run the commands
     #[command(defer(|serve| help::hide(serve, &[WORKER_FLAGS, &["url"]].concat())))]

@@ -31,6 +31,7 @@ use self::workers::WaitingWorkers;
 pub(crate) use self::workers::WorkerList;
 use crate::protocol::reply::{Pending, ReplyReceiver, ReplyTo, Unavailable};
 use crate::protocol::tokens::Tokens;
+use crate::server::notify::NotifyProxy;
 use queue_store::QueueStore;
 use queue_store::redis::Differences;
 
@@ -137,6 +138,7 @@ impl Broker {
         store: QueueStore,
         pipeline: Pipeline,
         tokens: &Tokens,
+        notify_proxy: Option<NotifyProxy>,
         handle: &Handle,
     ) -> Result<Self> {
         let (sender, receiver) = channel();
@@ -161,6 +163,7 @@ impl Broker {
             &broker,
             receiver,
             tokens,
+            notify_proxy,
             handle,
         )?;
         broker.opened_at = thread.opened_at();

@@ -4,5 +4,7 @@
 //! that neither a slow webhook nor a restart loses one.
 
 mod deliver;
+mod webhook;
 
 pub(crate) use self::deliver::{Notifier, send_with_retries};
+pub(crate) use self::webhook::NotifyProxy;

@@ -3,10 +3,13 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
+use parking_lot::Mutex;
 use serde_json::Value;
+use testing::server::Server;
 use testing::{free_address, wait};
 
 use crate::harness::{Served, summary};
@@ -140,4 +143,46 @@ fn notifications_are_repeated_until_they_are_delivered() {
     let expected = format!("{run}|1|1|submission {run} has ended: 1 items done, 1 dead-lettered");
     assert!(lines().lines().all(|line| line == expected), "{}", lines());
     drop(queue);
+}
+
+#[test]
+fn webhooks_pass_the_proxy_of_their_flag_and_no_other() {
+    let requests = Arc::new(Mutex::new(Vec::new()));
+    let noted = Arc::clone(&requests);
+    let server = Server::start(move |request| {
+        let credentials = request.header("proxy-authorization").unwrap_or_default();
+        noted.lock().push(format!("{} {credentials}", request.path));
+        (200, String::new())
+    });
+    let expect = |path: &str| {
+        let expected = format!("http://hooks.test/{path} Basic dXNlcjpzZWNyZXQ=");
+        wait::until(&expected, || requests.lock().contains(&expected));
+    };
+    let proxy = format!("--notify-proxy=http://user:secret@{}", server.address);
+    let served = Served::new(
+        "{notify: {submission: 'http://hooks.test/queue'}, stages: {copy: {run: [cat, '{in}']}}}",
+    );
+    served.dir.write("in/a", "text");
+
+    let _queue = served.start("run", "state", &[&proxy]);
+    served.submit(
+        "in",
+        &["--wait", &proxy, "--notify=http://hooks.test/submit"],
+    );
+    expect("submit");
+    expect("queue");
+
+    let each = |flags: &[&str]| served.dir.each(flags, &["cat", "{in}"]);
+    each(&[&proxy, "--notify=http://hooks.test/each"])
+        .output()
+        .unwrap();
+    expect("each");
+
+    // The usual variables are meant for the commands.
+    let mut direct = each(&[&format!("--notify=http://{}/direct", server.address)]);
+    direct
+        .env("http_proxy", format!("http://{}", free_address()))
+        .output()
+        .unwrap();
+    assert!(requests.lock().contains(&"/direct ".to_owned()));
 }

@@ -12,7 +12,7 @@ use super::output::OutputArgs;
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum ClientCommand {
     /// Add files to the queue at --url
-    #[command(defer(show_client_flags))]
+    #[command(defer(|submit| help::show_only(submit, &[CLIENT_FLAGS, &["notify-proxy"]].concat())))]
     Submit(Box<SubmitArgs>),
     /// Count items by stage and state (`dead` is the dead-letter queue)
     #[command(defer(show_client_flags))]
@@ -110,9 +110,11 @@ pub(crate) struct GcArgs {
     pub(crate) adopt: bool,
 }
 
-/// Shows only the flags with which a command reaches a queue.
+/// The flags with which a command reaches a queue.
+const CLIENT_FLAGS: &[&str] = &["config", "url", "token-file"];
+
 fn show_client_flags(command: Command) -> Command {
-    help::show_only(command, &["config", "url", "token-file"])
+    help::show_only(command, CLIENT_FLAGS)
 }
 
 // === impl ClientCommand ===

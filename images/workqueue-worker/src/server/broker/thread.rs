@@ -40,7 +40,7 @@ use super::{
 use crate::clock;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::Tokens;
-use crate::server::notify::{Notifier};
+use crate::server::notify::{Notifier, NotifyProxy};
 
 const LOG_TARGET: &str = "workqueue_worker::broker::thread";
 /// Most requests in one transaction.
@@ -114,6 +114,7 @@ impl QueueThread {
         broker: &Broker,
         messages: Receiver<Message>,
         tokens: &Tokens,
+        notify_proxy: Option<NotifyProxy>,
         handle: &Handle,
     ) -> Result<Self> {
         let now = clock::now();
@@ -142,7 +143,7 @@ impl QueueThread {
             returned_items: Vec::new(),
             suspects: Suspects::default(),
             latest: Arc::clone(&broker.latest),
-            notifier: Some(Notifier::new(send, broker.runtime.clone())),
+            notifier: Some(Notifier::new(send, notify_proxy, broker.runtime.clone())),
             wake_notifier: None,
             last_event: 0,
             logged_errors: LoggedReasons::default(),

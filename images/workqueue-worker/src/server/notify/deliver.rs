@@ -9,10 +9,10 @@ use anyhow::{Context, Result, bail};
 use queue::ask::Ask;
 use queue::notify::{Event, EventKind, Notify, Target};
 use queue::{Events, Request, ask};
-use reqwest::Url;
 use retry_policy::RetryPolicy;
 use tracing::{info, warn};
 
+use super::webhook::{NotifyProxy, post};
 use crate::exec::{Ended, ExecTarget, Record, Spawn, Stop, Task};
 use crate::protocol::reply::{Pending, ReplyReceiver, ReplyTo};
 
@@ -37,6 +37,7 @@ type SendRequest = Box<dyn Fn(Request) -> ReplyReceiver + Send>;
 /// Delivers the events of a queue.
 pub(crate) struct Notifier {
     send: SendRequest,
+    proxy: Option<NotifyProxy>,
     runtime: tokio::runtime::Handle,
     /// Receivers that have failed, by the kind of their events.
     failing: BTreeMap<EventKind, Failing>,
@@ -50,9 +51,14 @@ struct Failing {
 // === impl Notifier ===
 
 impl Notifier {
-    pub(crate) fn new(send: SendRequest, runtime: tokio::runtime::Handle) -> Self {
+    pub(crate) fn new(
+        send: SendRequest,
+        proxy: Option<NotifyProxy>,
+        runtime: tokio::runtime::Handle,
+    ) -> Self {
         Self {
             send,
+            proxy,
             runtime,
             failing: BTreeMap::new(),
         }
@@ -130,7 +136,9 @@ impl Notifier {
         match notify.target(event.event) {
             // The receiver was removed from the configuration.
             None => Ok(()),
-            Some(target) => self.runtime.block_on(send(target, event)),
+            Some(target) => self
+                .runtime
+                .block_on(send(target, event, self.proxy.as_ref())),
         }
     }
 }
@@ -139,20 +147,24 @@ impl Notifier {
 ///
 /// # Errors
 /// All attempts have failed. This is the error of the last one.
-pub(crate) async fn send_with_retries(target: &Target, event: &Event) -> Result<()> {
+pub(crate) async fn send_with_retries(
+    target: &Target,
+    event: &Event,
+    proxy: Option<&NotifyProxy>,
+) -> Result<()> {
     let mut backoff = RETRY.backoff();
     for _ in 1..TRIES {
-        if send(target, event).await.is_ok() {
+        if send(target, event, proxy).await.is_ok() {
             return Ok(());
         }
         tokio::time::sleep(backoff.next_pause()).await;
     }
-    send(target, event).await
+    send(target, event, proxy).await
 }
 
-async fn send(target: &Target, event: &Event) -> Result<()> {
+async fn send(target: &Target, event: &Event, proxy: Option<&NotifyProxy>) -> Result<()> {
     match target {
-        Target::Webhook(url) => post(url, event).await,
+        Target::Webhook(url) => post(url, event, proxy, TIMEOUT).await,
         Target::Command(command) => {
             let command = command.clone();
             let event = event.clone();
@@ -160,22 +172,6 @@ async fn send(target: &Target, event: &Event) -> Result<()> {
             running.await?
         }
     }
-}
-
-async fn post(url: &str, event: &Event) -> Result<()> {
-    let url: Url = url.parse()?;
-    let client = http_client::build(http_client::builder(&[url.as_str()]).timeout(TIMEOUT))?;
-    let response = client.post(url.clone()).json(event).send().await;
-    // The path of a webhook often is its secret.
-    let host = url.host_str().unwrap_or_default();
-    let response = response
-        .map_err(|error| http_client::Error::from(error.without_url()))
-        .with_context(|| format!("the webhook at {host} cannot be reached"))?;
-    let status = response.status();
-    if !status.is_success() {
-        bail!("the webhook at {host} responded with status {status}");
-    }
-    Ok(())
 }
 
 /// Runs a command that gets the event in environment variables, where no text can become a command.
