@@ -45,7 +45,7 @@ services:
 
   store:
     <<: *hardened
-    image: ${SEAWEEDFS_IMAGE:-chrislusf/seaweedfs:3.97}
+    image: ${SEAWEEDFS_IMAGE:-chrislusf/seaweedfs:4.48}
     entrypoint: ["weed"]
     command:
       - server

@@ -23,7 +23,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: store
-          image: chrislusf/seaweedfs:3.97
+          image: chrislusf/seaweedfs:4.48
           command: ["weed"]
           args:
             - server

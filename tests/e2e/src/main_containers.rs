@@ -77,7 +77,7 @@ pub const ALL: [MainContainer; 7] = [
     },
     MainContainer {
         variable: "SEAWEEDFS_IMAGE",
-        public: "chrislusf/seaweedfs:3.97",
+        public: "chrislusf/seaweedfs:4.48",
         name: "seaweedfs",
         packages: &["busybox"],
         program: Some((testing::seaweed::PACKAGE, "weed")),
@@ -137,5 +137,21 @@ impl MainContainer {
     #[must_use]
     pub fn stand_in(&self) -> String {
         format!("stand-in/{}:{}", self.name, edition())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ALL;
+
+    #[test]
+    fn the_recipes_name_the_seaweedfs_that_the_tests_run() {
+        let (_, version) = testing::seaweed::PACKAGE.split_once("==").unwrap();
+        let public = format!("chrislusf/seaweedfs:{version}");
+        assert!(ALL.iter().any(|it| it.public == public));
+        for recipe in ["compose/log-saver.yml", "kubernetes/log-saver/store.yaml"] {
+            let text = std::fs::read_to_string(crate::root().join(recipe)).unwrap();
+            assert!(text.contains(&public), "{recipe} does not name {public}");
+        }
     }
 }

@@ -23,7 +23,7 @@ x-worker: &worker
 
 services:
   store:
-    image: ${SEAWEEDFS_IMAGE:-chrislusf/seaweedfs:3.97}
+    image: ${SEAWEEDFS_IMAGE:-chrislusf/seaweedfs:4.48}
     entrypoint: ["weed", "server", "-ip=127.0.0.1", "-ip.bind=0.0.0.0", "-dir=/tmp", "-master.telemetry=false"]
     command: ["-volume.max=20", "-filer", "-s3", "-s3.config=/etc/store/identities.json"]
     volumes: ["../../../compose/log-saver:/etc/store:ro"]

@@ -238,7 +238,7 @@ fn workqueue_worker_on_several_hosts() -> Result<()> {
     const PAGE: &str = "docs/workqueue-worker/several-hosts.md";
     let reader = Reader::new()?;
     reader.save_files_of(PAGE)?;
-    let store = main_container("SEAWEEDFS_IMAGE", "chrislusf/seaweedfs:3.97");
+    let store = main_container("SEAWEEDFS_IMAGE", "chrislusf/seaweedfs:4.48");
     let files = e2e::root().join("compose/log-saver");
     reader.run(&format!(
         "printf '%s\\n' AWS_ENDPOINT_URL=http://store:8333 AWS_ACCESS_KEY_ID=any AWS_SECRET_ACCESS_KEY=any > s3.env

@@ -31,7 +31,7 @@ fn prepare_with_bucket(it: &Deployment) -> Result<()> {
     )?;
     set_key_of_sidecar(it, "one")?;
     set_key_of_store(it, "one")?;
-    let image = main_container("SEAWEEDFS_IMAGE", "chrislusf/seaweedfs:3.97");
+    let image = main_container("SEAWEEDFS_IMAGE", "chrislusf/seaweedfs:4.48");
     it.configure("store", &format!(
         "image: '{image}', volumes: ['./store:/etc/store:ro'], entrypoint: [weed, server, -ip=127.0.0.1, -ip.bind=0.0.0.0, \
          -dir=/data, -volume.max=20, -master.telemetry=false, -filer, -s3, -s3.config=/etc/store/identities.json]"
