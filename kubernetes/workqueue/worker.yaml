@@ -39,7 +39,8 @@ spec:
         - name: workqueue-worker
           image: workqueue-worker:0.1.0
           restartPolicy: Always
-          args: [work, --shim, /shared/shim.sock]
+          # Without --jobs, a large node would run more commands than the memory limits allow.
+          args: [work, --jobs=2, --shim, /shared/shim.sock]
           env:
             - {name: WORKQUEUE_WORKER_URL, value: "http://workqueue-worker:8650"}
             - {name: WORKQUEUE_WORKER_TOKEN_FILE, value: /etc/workqueue/tokens}
