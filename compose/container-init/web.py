@@ -74,6 +74,12 @@ class Handler(BaseHTTPRequestHandler):
         """Logs nothing, because checks and scrapes would fill the log."""
 
 
+class DualStackServer(ThreadingHTTPServer):
+    """Serves both IPv4 and IPv6, because a pod may have only one of them."""
+
+    address_family = socket.AF_INET6 if socket.has_dualstack_ipv6() else socket.AF_INET
+
+
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
-    ThreadingHTTPServer(("", PORT), Handler).serve_forever()
+    DualStackServer(("", PORT), Handler).serve_forever()

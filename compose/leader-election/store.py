@@ -20,6 +20,7 @@ HTTP interface:
 
 import json
 import signal
+import socket
 import sys
 import threading
 import urllib.parse
@@ -184,10 +185,16 @@ class Handler(BaseHTTPRequestHandler):
         """Logs nothing, because the health check alone would fill the log."""
 
 
+class DualStackServer(ThreadingHTTPServer):
+    """Serves both IPv4 and IPv6, because a pod may have only one of them."""
+
+    address_family = socket.AF_INET6 if socket.has_dualstack_ipv6() else socket.AF_INET
+
+
 def main() -> None:
     # The first process of a container ignores SIGTERM unless it has a handler for it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
-    ThreadingHTTPServer(("0.0.0.0", PORT), Handler).serve_forever()
+    DualStackServer(("", PORT), Handler).serve_forever()
 
 
 if __name__ == "__main__":

@@ -12,6 +12,7 @@ import heapq
 import json
 import pathlib
 import signal
+import socket
 import sys
 import time
 import urllib.request
@@ -104,9 +105,15 @@ class Server(BaseHTTPRequestHandler):
         """Logs nothing, because the health check alone would fill the log."""
 
 
+class DualStackServer(ThreadingHTTPServer):
+    """Serves both IPv4 and IPv6, because a pod may have only one of them."""
+
+    address_family = socket.AF_INET6 if socket.has_dualstack_ipv6() else socket.AF_INET
+
+
 if sys.argv[1] == "health":
     urllib.request.urlopen(f"http://127.0.0.1:{PORT}/health", timeout=2)
 else:
     # The first process of a container ignores SIGTERM unless it has a handler for it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-    ThreadingHTTPServer(("", PORT), Server).serve_forever()
+    DualStackServer(("", PORT), Server).serve_forever()

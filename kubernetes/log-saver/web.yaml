@@ -64,6 +64,9 @@ data:
   run.sh: |
     # Runs nginx, and rotates each log that has reached 256 KiB: the file is renamed, and nginx is
     # signalled to reopen its log. log-sidecar deletes only rotated files.
+    : > /tmp/ipv6.conf
+    # nginx would not start with this address on a kernel without IPv6.
+    if [ -e /proc/net/if_inet6 ]; then echo 'listen [::]:8080;' > /tmp/ipv6.conf; fi
     nginx -e /tmp/start.log -c /etc/web/nginx.conf -g 'daemon off;' &
     server=$!
     trap 'kill -QUIT "$server"; wait "$server"; exit 0' TERM INT QUIT
@@ -91,6 +94,7 @@ data:
         scgi_temp_path /tmp/scgi;
         server {
             listen 8080;
+            include /tmp/ipv6.conf;
             location / {
                 return 200 "The access log has a line for this request.\n";
             }

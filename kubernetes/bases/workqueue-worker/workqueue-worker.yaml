@@ -23,7 +23,7 @@ spec:
       containers:
         - name: workqueue-worker
           image: workqueue-worker:0.1.0
-          args: [serve, --config, /etc/pipeline/pipeline.yml, --listen, "0.0.0.0:8650"]
+          args: [serve, --config, /etc/pipeline/pipeline.yml, --listen, ":8650"]
           env:
             - {name: WORKQUEUE_WORKER_TOKEN_FILE, value: /etc/workqueue/tokens}
             - {name: WORKQUEUE_WORKER_WATCH_INTERVAL, value: 1s}

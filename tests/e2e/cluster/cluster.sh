@@ -13,15 +13,29 @@
 # link to the machine's, so it uses no port of the machine and several clusters can run at once.
 #
 # CLUSTER_DNS_CACHE is the time for which CoreDNS caches names, in seconds. 0 turns the cache off [30].
+# CLUSTER_IP_VERSION=6 gives the node, its pods and its Services only IPv6 addresses. nodes.sh needs IPv4.
 set -euo pipefail
 
 SELF=$(readlink -f "$0")
 HERE=${SELF%/*}
 TOOLS=${XDG_CACHE_HOME:-$HOME/.cache}/container-patterns/kubernetes
-NODE_IP=10.200.0.1
-DNS_IP=10.200.0.10
-POD_RANGE=10.244.0.0/24
-SERVICE_RANGE=10.96.0.0/16
+if [ "${CLUSTER_IP_VERSION:-4}" = 6 ]; then
+    NODE_IP=fd00:200::1
+    NODE_HOST="[$NODE_IP]"
+    DNS_IP=fd00:200::10
+    POD_RANGE=fd00:244::/64
+    SERVICE_RANGE=fd00:96::/112
+    API_IP=fd00:96::1
+    IPTABLES=ip6tables
+else
+    NODE_IP=10.200.0.1
+    NODE_HOST=$NODE_IP
+    DNS_IP=10.200.0.10
+    POD_RANGE=10.244.0.0/24
+    SERVICE_RANGE=10.96.0.0/16
+    API_IP=10.96.0.1
+    IPTABLES=iptables
+fi
 VOLUMES=100
 PAUSE_IMAGE=cluster.local/pause:1
 TOOLS_IMAGE=cluster.local/tools:1
@@ -83,7 +97,7 @@ start_cluster() {
     volumes | "$kubectl" create -f - >/dev/null
     wait_for 180 "the kubelet" "$kubectl" wait --for=condition=Ready node/node --timeout=5s
     wait_for 60 "the default service account" "$kubectl" get serviceaccount default
-    wait_for 60 "kube-proxy" sh -c "'$DIR/bin/inside' iptables -t nat -S KUBE-SERVICES | grep -q 10.96.0.1"
+    wait_for 60 "kube-proxy" sh -c "'$DIR/bin/inside' $IPTABLES -t nat -S KUBE-SERVICES | grep -q $API_IP"
     wait_for 60 "kubectl proxy" grep -q 'Starting to serve' "$DIR/logs/api-proxy.log"
     echo "The cluster is ready after $SECONDS s. Use it with $kubectl"
 }

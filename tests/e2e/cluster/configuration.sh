@@ -12,7 +12,7 @@ write_credentials() {
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30 -subj /CN=test-cluster \
         -keyout "$etc/ca.key" -out "$etc/ca.crt" 2>/dev/null
     certificate server /CN=server \
-        "IP:$NODE_IP,IP:10.96.0.1,DNS:node,DNS:kubernetes,DNS:kubernetes.default,DNS:kubernetes.default.svc,DNS:kubernetes.default.svc.cluster.local"
+        "IP:$NODE_IP,IP:$API_IP,DNS:node,DNS:kubernetes,DNS:kubernetes.default,DNS:kubernetes.default.svc,DNS:kubernetes.default.svc.cluster.local"
     certificate admin /O=system:masters/CN=admin
     openssl genrsa -out "$etc/accounts.key" 2048 2>/dev/null
 
@@ -20,7 +20,7 @@ write_credentials() {
 apiVersion: v1
 kind: Config
 current-context: test
-clusters: [{name: test, cluster: {server: "https://$NODE_IP:6443", certificate-authority: "$etc/ca.crt"}}]
+clusters: [{name: test, cluster: {server: "https://$NODE_HOST:6443", certificate-authority: "$etc/ca.crt"}}]
 users: [{name: admin, user: {client-certificate: "$etc/admin.crt", client-key: "$etc/admin.key"}}]
 contexts: [{name: test, context: {cluster: test, user: admin}}]
 END
@@ -83,10 +83,10 @@ END
         rcode NXDOMAIN
     }
 }
-cluster.local:53 in-addr.arpa:53 {
+cluster.local:53 in-addr.arpa:53 ip6.arpa:53 {
     bind $DNS_IP
     errors
-    kubernetes cluster.local in-addr.arpa {
+    kubernetes cluster.local in-addr.arpa ip6.arpa {
         kubeconfig $DIR/kubeconfig test
         pods insecure
         ttl 30

@@ -51,6 +51,28 @@ start() {
     { "$@" >"$DIR/logs/$name.log" 2>&1 || echo "$name" >>"$DIR/ended"; } &
 }
 
+# The settings belong to the node's network namespace.
+create_network() {
+    ip link set lo up
+    ip link add node0 type bridge
+    ip link set node0 up
+    # A Service's address needs a route before iptables can rewrite it. The bridge of that route leads nowhere.
+    if [ "$IPTABLES" = ip6tables ]; then
+        # Detecting duplicates would delay the first packets of each pod.
+        echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad
+        ip address add $NODE_IP/64 dev node0 nodad
+        ip address add $DNS_IP/64 dev node0 nodad preferred_lft 0
+        ip -6 route add default dev node0
+        echo 1 >/proc/sys/net/ipv6/conf/all/forwarding
+    else
+        ip address add $NODE_IP/24 dev node0
+        ip address add $DNS_IP/24 dev node0
+        ip route add default dev node0
+        echo 1 >/proc/sys/net/ipv4/ip_forward
+    fi
+    echo 1 >/proc/sys/net/bridge/bridge-nf-call-$IPTABLES
+}
+
 # PID 1 of the node. When it exits, the kernel kills all other processes and removes their mounts.
 node() {
     [ $$ = 1 ] || fail "the command \`node\` is only for use by \`up\`"
@@ -84,15 +106,7 @@ node() {
     mount --bind "$DIR/var-log" /var/log
     mount --make-rshared /
 
-    ip link set lo up
-    ip link add node0 type bridge
-    ip address add $NODE_IP/24 dev node0
-    ip address add $DNS_IP/24 dev node0
-    ip link set node0 up
-    # A Service's address needs a route before iptables can rewrite it. This bridge leads nowhere.
-    ip route add default dev node0
-    echo 1 >/proc/sys/net/ipv4/ip_forward
-    echo 1 >/proc/sys/net/bridge/bridge-nf-call-iptables
+    create_network
 
     local etc=$DIR/etc config=--kubeconfig=$DIR/kubeconfig
     start containerd containerd --config "$etc/containerd.toml"
