@@ -25,6 +25,7 @@ pub mod huge_pages;
 pub mod java;
 pub mod limits;
 pub mod needs;
+pub mod networks;
 pub mod offered;
 pub mod port;
 pub mod process_tree;

@@ -96,6 +96,8 @@ pub struct Session {
     /// `PATH` of the commands.
     path: String,
     first_port: u16,
+    /// The words of a command that runs each shell. Empty if the shells are started directly.
+    wrapper: Vec<String>,
 }
 
 /// A process group of its own. It is killed when this is dropped, and also when this process dies.
@@ -149,6 +151,7 @@ impl Session {
                 own_path.display()
             ),
             first_port: free_ports(PORTS),
+            wrapper: Vec::new(),
         };
         fs::create_dir(session.working_dir()).unwrap();
         session
@@ -158,6 +161,28 @@ impl Session {
     #[must_use]
     pub fn working_dir(&self) -> PathBuf {
         self.dir.path().join("state")
+    }
+
+    /// Lets commands find the programs of this directory too.
+    pub(crate) fn add_to_path(&mut self, dir: &Path) {
+        self.path += &format!(":{}", dir.display());
+    }
+
+    /// Runs a script before the transcript, and returns the one line that it prints.
+    pub(crate) fn prepare(&self, script: &str) -> String {
+        let Printed { mut lines, errors } = self.run(script, &self.working_dir());
+        assert_eq!(lines.len(), 1, "the setup failed: {lines:?} {errors}");
+        lines.remove(0)
+    }
+
+    /// Lets all further commands run in the network and mount namespaces of a process.
+    pub(crate) fn enter_namespaces_of(&mut self, pid: &str) {
+        // Entering a mount namespace changes the working directory.
+        let chdir = format!("--chdir={}", self.working_dir().display());
+        let words = [
+            "nsenter", "--target", pid, "--net", "--mount", "env", &chdir,
+        ];
+        self.wrapper = words.map(String::from).to_vec();
     }
 
     /// Runs the commands of a transcript.
@@ -189,7 +214,9 @@ impl Session {
     fn run(&self, command: &str, here: &Path) -> Printed {
         let [output, errors] = ["output", "errors"].map(|name| self.dir.path().join(name));
         let script = format!("{FUNCTIONS}\n{command}");
-        let mut bash = child::command("bash", &["-c", &script]);
+        let mut words: Vec<&str> = self.wrapper.iter().map(String::as_str).collect();
+        words.extend(["bash", "-c", &script]);
+        let mut bash = child::command(words[0], &words[1..]);
         bash.current_dir(self.working_dir())
             .env("PATH", &self.path)
             .env("P", self.first_port.to_string())

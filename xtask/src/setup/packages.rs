@@ -65,6 +65,7 @@ pub(super) const PYTHON: &[Package] = &[
 
 pub(super) const TESTS: &[Package] = &[
     // Servers.
+    package("dnsmasq-base", Program("dnsmasq")),
     package("etcd-server", Program("etcd")),
     program("memcached"),
     program("nginx"),

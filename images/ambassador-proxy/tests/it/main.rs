@@ -28,6 +28,7 @@ mod login;
 mod management;
 mod memcached;
 mod memory;
+mod networks;
 mod offered;
 mod own_connections;
 mod passthrough;

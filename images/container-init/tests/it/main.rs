@@ -17,6 +17,7 @@ mod limits;
 mod logs;
 mod management;
 mod metrics;
+mod networks;
 mod offered;
 mod orphans;
 mod pause;

@@ -26,6 +26,7 @@ mod limits;
 mod lost;
 mod management;
 mod members;
+mod networks;
 mod offered;
 mod pause;
 mod pods;

@@ -24,6 +24,7 @@ mod fuse;
 mod in_place;
 mod lifecycle;
 mod management;
+mod networks;
 mod offered;
 mod old_archive;
 mod outages;

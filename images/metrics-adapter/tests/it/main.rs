@@ -19,6 +19,7 @@ mod jvm;
 mod jvm_metrics;
 mod management;
 mod memory;
+mod networks;
 mod offered;
 mod openmetrics;
 mod pause;

@@ -19,6 +19,7 @@ mod memory;
 mod mergers;
 mod merging;
 mod mounted;
+mod networks;
 mod offered;
 mod operation;
 mod outcomes;

@@ -29,6 +29,7 @@ mod memory;
 mod mixed_versions;
 mod modes;
 mod neighbours;
+mod networks;
 mod notify;
 mod offered;
 mod operation;
