@@ -16,19 +16,16 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - {name: x86_64, steps: build-x86_64 reproduce}
-          - {name: aarch64, steps: build-aarch64}
-    runs-on: ubuntu-24.04
+          - {name: x86_64, runner: ubuntu-24.04, steps: build-x86_64 reproduce}
+          # The glibc of Ubuntu's cross compiler gets no security updates.
+          - {name: aarch64, runner: ubuntu-24.04-arm, steps: build-aarch64}
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v6
       - uses: ./.github/actions/prepare
         with:
           cache: ${{ matrix.name }}
-      - if: matrix.name == 'aarch64'
-        run: |
-          rustup target add aarch64-unknown-linux-gnu
-          sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       - uses: ./.github/actions/release-check
         with:
           name: ${{ matrix.name }}

@@ -25,6 +25,7 @@ use object::read::elf::{FileHeader as _, ProgramHeader as _};
 use self::contents::Contents;
 use self::crates::{Build, Crate};
 use self::libraries::Libraries;
+pub(crate) use self::libraries::outdated_glibc;
 pub(crate) use self::output::Output;
 use crate::process::{
     all_images, cargo, cargo_home, chosen_images, command, output_of, revision, run as run_command,
@@ -156,6 +157,14 @@ fn compile(images: &[String], profile: &str, target: &Target) -> Result<()> {
         let linker = format!("CARGO_TARGET_{}_LINKER", variable.to_uppercase());
         command.env(linker, &compiler);
         command.env(format!("CC_{variable}"), compiler);
+    }
+    if let Some(dir) = target.multiarch_dir() {
+        // The compiler then searches this directory first, for libraries and for start files such as crt1.o.
+        let flags = format!(
+            "target.{triple}.rustflags=['-Clink-arg=-B{}']",
+            dir.display()
+        );
+        command.args(["--config", &flags]);
     }
     if profile == DIST {
         command.args(["--config", &without_paths(&triple)?]);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
-use crate::process::output_of;
+use crate::process::{output_of, succeeds};
 use crate::release::target::Target;
 
 /// The libraries that this machine links into the binaries for a target.
@@ -52,7 +52,7 @@ impl Libraries {
 
 impl DebianPackage {
     fn of_glibc(target: &Target) -> Option<Self> {
-        let (name, query) = if target.is_this_machine() {
+        let (name, query) = if target.is_this_machine() || target.multiarch_dir().is_some() {
             let name = "libc6-dev".to_owned();
             let query = format!("{name}:{}", target.docker_arch);
             (name, query)
@@ -84,6 +84,26 @@ impl DebianPackage {
         let version = &self.source_version;
         version.split('-').next().unwrap_or(version)
     }
+}
+
+/// Says so if the glibc for a target is older than that of this machine, and how to get its security updates.
+pub(crate) fn outdated_glibc(target: &Target) -> Option<String> {
+    let linked = DebianPackage::of_glibc(target)?;
+    let own = DebianPackage::of_glibc(&Target::of_this_machine().ok()?)?;
+    let comparison = [
+        "--compare-versions",
+        &linked.source_version,
+        "lt",
+        &own.source_version,
+    ];
+    succeeds("dpkg", &comparison).then(|| {
+        let arch = target.docker_arch;
+        format!(
+            "{} has glibc {}, which lacks the security updates of {}; on Debian, run \
+             `dpkg --add-architecture {arch} && apt-get update && apt-get install libc6-dev:{arch}`",
+            linked.name, linked.source_version, own.source_version
+        )
+    })
 }
 
 /// Takes glibc's version from the fields `Version` and `Built-Using` of a package. A package for cross-compiling has

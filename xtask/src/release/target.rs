@@ -58,6 +58,13 @@ impl Target {
         is_other.then(|| format!("{}-linux-gnu-gcc", self.arch))
     }
 
+    /// The directory of the target's own `libc6-dev`, if Debian's multiarch has installed it beside that of this machine.
+    /// That package gets security updates, whereas the cross compiler's copy of glibc does not.
+    pub(crate) fn multiarch_dir(&self) -> Option<PathBuf> {
+        let dir = PathBuf::from(format!("/usr/lib/{}-linux-gnu", self.arch));
+        (!self.is_this_machine() && dir.join("libc.a").exists()).then_some(dir)
+    }
+
     /// Why this machine cannot build for the target, and how to fix that. `None` if it can.
     pub(crate) fn missing(&self) -> Option<String> {
         let triple = self.triple();
@@ -75,6 +82,6 @@ impl Target {
                 "{compiler} is missing; on Debian, `apt-get install {package}` installs it"
             ));
         }
-        None
+        crate::dist::outdated_glibc(self)
     }
 }
