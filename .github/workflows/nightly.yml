@@ -37,14 +37,7 @@ jobs:
       - uses: ./.github/actions/prepare
         with:
           cache: soak
-      - name: Download Debian's kernel for the virtual machine
-        run: |
-          docker run --rm -i -v "$RUNNER_TEMP:/out" debian:12 sh -e <<'END'
-          apt-get update
-          apt-get download $(apt-cache depends linux-image-cloud-amd64 | awk '/Depends:/ {print $2; exit}')
-          mv linux-image-*.deb /out/kernel.deb
-          END
-      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" "KERNEL=$RUNNER_TEMP/kernel.deb" cargo xtask soak "$IMAGE"
+      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask soak "$IMAGE"
       - name: Let the cache read what root has built
         run: sudo chown -R "$USER" target ~/.cargo
 
@@ -57,6 +50,7 @@ jobs:
         with:
           cache: containers
       - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask kubernetes --require-node
+      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" CLUSTER_IP_VERSION=6 cargo xtask kubernetes --require-node recipes:: components:: helm::
       - name: Let the cache read what root has built
         run: sudo chown -R "$USER" target ~/.cargo
 
@@ -104,13 +98,10 @@ jobs:
           path: target/fuzz/results
 
   aarch64:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v6
-      - run: rustup toolchain install && rustup target add aarch64-unknown-linux-gnu
-      - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
-      - run: cargo build --locked --bins --target aarch64-unknown-linux-gnu
-        env:
-          CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER: aarch64-linux-gnu-gcc
-          CC_aarch64_unknown_linux_gnu: aarch64-linux-gnu-gcc
+      - run: rustup toolchain install
+      # The release builds its aarch64 binaries on this runner too.
+      - run: cargo xtask dist --profile quick

@@ -69,7 +69,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - {name: gate, steps: gate-binaries gate-images gate-routine}
+          - {name: gate, steps: gate-binaries gate-images gate-routine gate-host}
           - {name: kubernetes, steps: kubernetes-1 kubernetes-2}
           - {name: dry-run, steps: dry-run}
     runs-on: ubuntu-24.04

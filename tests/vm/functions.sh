@@ -1,4 +1,4 @@
-# Functions for the files in checks/. NAME is the name of a container that `box` has started.
+# Functions for the files in cgroups/ and large-host/. NAME is the name of a container that `box` has started.
 
 first_process() { parent=$(cat /tmp/$1.parent); tr -d ' ' < /proc/$parent/task/$parent/children; }
 
@@ -38,6 +38,26 @@ manage() {
   check 'the limit of processes was never reached' '^max 0' cat /sys/fs/cgroup/$NAMESPACE/$1/pids.events
   check stop 'exit code 0' stop $1
   grep -E 'WARN|ERROR' $1.log | cut -c 1-260 | head -n 3 | sed 's/^/     log: /'
+}
+
+# limits MANIFEST [N]: the arguments for `box` of the current image. The memory is the Nth limit in that file of
+# kubernetes/. As in a pod, all CPUs may be used. The number of processes is that of the Compose fragment.
+limits() {
+  memory=$(sed -n 's/.*limits: {memory: \([0-9]*\)Mi}.*/\1M/p' /shipped/kubernetes/$1 | sed -n ${2:-1}p)
+  echo "$memory $(nproc)00 $(sed -n 's/.*pids_limit: //p' /shipped/sidecars/$image.yml)"
+}
+
+# within_limits NAME: the container has met none of its limits.
+within_limits() {
+  cgroup=/sys/fs/cgroup/$NAMESPACE/$1
+  peak="$(($(cat $cgroup/memory.peak) / 1048576)) of $(($(cat $cgroup/memory.max) / 1048576)) MiB"
+  check "$1 has peaked at $peak" '^oom 0' cat $cgroup/memory.events
+  check "$1 has never reached its limit of processes" '^max 0' cat $cgroup/pids.events
+}
+
+# declines_huge_pages NAME: the container's first process has at most the two that mimalloc touches before `main`.
+declines_huge_pages() {
+  check "$1 declines huge pages" '^AnonHugePages: +(0|2048|4096) kB' grep AnonHuge /proc/$(first_process $1)/smaps_rollup
 }
 
 # A command that needs 100 MB of memory.

@@ -11,13 +11,17 @@ mount -t tmpfs none /tmp
 mount -t cgroup2 none /sys/fs/cgroup
 echo '+memory +cpu +pids' > /sys/fs/cgroup/cgroup.subtree_control
 echo 1 > /proc/sys/kernel/yama/ptrace_scope
+echo 2 > /proc/sys/fs/protected_regular
+for kind in fifos hardlinks symlinks; do echo 1 > /proc/sys/fs/protected_$kind; done
+echo always > /sys/kernel/mm/transparent_hugepage/enabled
+ln -s /proc/self/fd/1 /dev/stdout
 insmod /modules/inet_diag.ko*
 insmod /modules/tcp_diag.ko*
 ip link set lo up
 umask 0
 . /etc/functions.sh
 
-echo "Linux $(uname -r), $(nproc) CPUs, ptrace_scope $(cat /proc/sys/kernel/yama/ptrace_scope)"
+echo "Linux $(uname -r), $(nproc) CPUs, huge pages: $(cat /sys/kernel/mm/transparent_hugepage/enabled)"
 for NAMESPACE in $(cat /etc/namespaces); do
   export NAMESPACE
   mkdir /sys/fs/cgroup/$NAMESPACE

@@ -11,7 +11,7 @@ use crate::process::{Selection, chosen_images};
 use crate::release::target::Target;
 use crate::steps::Steps;
 use crate::test::ALL_TARGETS;
-use crate::{candidate, dist, end_to_end, images, setup};
+use crate::{candidate, dist, end_to_end, images, setup, virtual_machine};
 
 /// The integration tests that run the binaries in `TEST_BINARIES`.
 pub(crate) const OF_ANY_BUILD: &str =
@@ -80,7 +80,7 @@ pub(crate) struct Args {
     parts: Vec<Part>,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
     /// The slow tests, with debug builds.
     Slow,
@@ -90,6 +90,8 @@ pub(crate) enum Part {
     Images,
     /// The routine operations, with the shipped images.
     Routine,
+    /// The main jobs in a virtual machine with 32 CPUs and an ordinary host's kernel settings, with the shipped binaries.
+    Host,
     /// Simulations and property tests with more seeds, with debug builds.
     Sweeps,
 }
@@ -100,17 +102,27 @@ type Run = (&'static str, Nextest);
 /// Runs all tests even after a failure. Returns whether they have passed.
 pub(crate) fn run(args: &Args) -> Result<bool> {
     let chosen = chosen_images(&args.images)?;
+    let shipped = Output::of_release(Target::of_this_machine()?, &args.profile);
+    let has_host = args.parts.contains(&Part::Host);
     let mut steps = Steps::default();
     let runs = steps.run("build", || {
         setup::for_tests()?;
         let mut runs = Vec::new();
         for part in &args.parts {
-            runs.extend(prepare(*part, &chosen, &args.profile)?);
+            runs.extend(prepare(*part, &chosen, &shipped, &args.profile)?);
         }
-        ensure!(!runs.is_empty(), "these images have no test in this part");
+        ensure!(
+            has_host || !runs.is_empty(),
+            "these images have no test in this part"
+        );
         runs.iter().try_for_each(|(_, tests)| tests.build())?;
         Ok(runs)
     });
+    if has_host && runs.is_some() {
+        steps.run("large host", || {
+            virtual_machine::run(virtual_machine::LARGE_HOST, &shipped.dir, &chosen)
+        });
+    }
     for (name, mut tests) in runs.unwrap_or_default() {
         tests
             .variables
@@ -121,9 +133,8 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
 }
 
 /// Provides the binaries or images that a part needs, and returns its tests.
-fn prepare(part: Part, chosen: &[String], profile: &str) -> Result<Vec<Run>> {
+fn prepare(part: Part, chosen: &[String], shipped: &Output, profile: &str) -> Result<Vec<Run>> {
     let own = packages_of(chosen);
-    let shipped = Output::of_release(Target::of_this_machine()?, profile);
     let (name, mut tests) = match part {
         Part::Slow => {
             return Ok(vec![(
@@ -132,8 +143,12 @@ fn prepare(part: Part, chosen: &[String], profile: &str) -> Result<Vec<Run>> {
             )]);
         }
         Part::Sweeps => return Ok(sweeps(chosen)),
+        Part::Host => {
+            candidate::provide(shipped, chosen, profile)?;
+            return Ok(Vec::new());
+        }
         Part::Binaries => {
-            candidate::provide(&shipped, chosen, profile)?;
+            candidate::provide(shipped, chosen, profile)?;
             (
                 "shipped binaries",
                 on_loopback(&format!("{own} & {OF_ANY_BUILD}")),

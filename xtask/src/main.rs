@@ -38,6 +38,7 @@ mod soak;
 mod stand_ins;
 mod steps;
 mod test;
+mod virtual_machine;
 
 use std::net::SocketAddr;
 use std::process::ExitCode;

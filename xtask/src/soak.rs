@@ -9,9 +9,9 @@ use anyhow::Result;
 
 use crate::gate::OF_ANY_BUILD;
 use crate::nextest::Nextest;
-use crate::process::{cargo, chosen_images, command, run as run_command};
+use crate::process::{cargo, chosen_images, run as run_command};
 use crate::steps::Steps;
-use crate::{dist, end_to_end, setup};
+use crate::{dist, end_to_end, setup, virtual_machine};
 
 /// Tests that take long, and how many times they run.
 struct Run {
@@ -23,9 +23,6 @@ struct Run {
     /// Arguments of nextest, separated by spaces. With `--release`, they must leave out the tests that need a debug build.
     tests: &'static str,
 }
-
-/// The script that boots a virtual machine and tests binaries in it.
-const VIRTUAL_MACHINE: &str = "tests/vm/run.sh";
 
 const RUNS: [Run; 21] = [
     Run {
@@ -273,9 +270,8 @@ fn test_shipped_binaries(steps: &mut Steps, images: &[String]) {
     on_loopback.run(steps);
 
     if cfg!(target_arch = "x86_64") {
-        steps.run(VIRTUAL_MACHINE, || {
-            setup::for_virtual_machine()?;
-            run_command(command("bash", &[VIRTUAL_MACHINE, "dist"]).args(images))
+        steps.run("cgroup v2", || {
+            virtual_machine::run(virtual_machine::CGROUPS, "dist".as_ref(), images)
         });
     }
 }

@@ -16,6 +16,10 @@ runs:
     # The Kubernetes node needs this module, which newer versions of Docker do not load.
     - run: sudo modprobe br_netfilter
       shell: bash
+    # The tests would download Debian's package of this library, whose keys the runner's apt does not trust.
+    - if: runner.arch == 'X64'
+      run: sudo gem install dalli --version '~> 3.2.8' --no-document
+      shell: bash
     # Installs the toolchain that rust-toolchain.toml names.
     - run: rustup toolchain install
       shell: bash

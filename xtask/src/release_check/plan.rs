@@ -56,7 +56,7 @@ pub(super) fn steps() -> Result<Vec<Step>> {
     for part in Part::value_variants() {
         let targets: &[Target] = match part {
             Part::Slow | Part::Sweeps => &[],
-            Part::Binaries | Part::Images | Part::Routine => &native,
+            Part::Binaries | Part::Images | Part::Routine | Part::Host => &native,
         };
         let value = part.to_possible_value().expect("no part is hidden");
         let name = value.get_name();

@@ -61,12 +61,21 @@ fn install_with(lists: &[&[Package]], recommends: &str) -> Result<()> {
     let can_install =
         |names: &[&str]| succeeds("apt-get", &[&install[..], &["--simulate"], names].concat());
     // apt installs nothing if a single package is unknown, or conflicts with an installed one.
+    let mut conflicting = Vec::new();
     if !can_install(&names) {
-        names.retain(|name| can_install(&[name]));
+        (names, conflicting) = names.iter().partition(|name| can_install(&[name]));
     }
     if !names.is_empty() {
         let _policy = Policy::deny()?;
         run_apt(&[&install[..], &names].concat())?;
+    }
+    // A part of a package, such as qemu-utils, may have been installed from the backports.
+    for name in conflicting {
+        let from_backports = ["--target-release=bookworm-backports", name];
+        if is_debian_12() && can_install(&from_backports) {
+            let _policy = Policy::deny()?;
+            run_apt(&[&install[..], &from_backports].concat())?;
+        }
     }
 
     let list = missing(lists).join(" ");
