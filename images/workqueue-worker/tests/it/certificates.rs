@@ -10,7 +10,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use testing::server::{Server, respond};
 use testing::{http, wait};
 
-use crate::harness::{Dir, Served, summary};
+use crate::harness::{self, Dir, Served, assert_says, program, summary};
 
 /// Both lead to nothing, which hides the certificates of the machine.
 const NO_CERTIFICATES: [(&str, &str); 2] = [
@@ -149,4 +149,20 @@ stages: {{copy: {{run: [cp, '{{in}}', '{{out}}']}}}}
     served.env = [&environment[..], &[("SSL_CERT_FILE", ca.leak())]].concat();
     let _queue = served.start("serve", "state", &[]);
     assert_eq!(put(&served), (201, String::new()));
+}
+
+#[test]
+fn an_untrusted_store_names_our_variable_if_only_the_usual_one_is_set() {
+    testing::needs::file("/etc/ssl/certs/ca-certificates.crt", "ca-certificates");
+    let (port, certificate) = login_service();
+    let dir = Dir::new();
+    dir.write("ca.pem", &certificate);
+
+    let mut submit = program(&["submit", "s3://bucket/in/"]);
+    submit
+        .envs(harness::CREDENTIALS)
+        .env("AWS_ENDPOINT_URL", format!("https://localhost:{port}"))
+        .env("AWS_CA_BUNDLE", dir.path("ca.pem"));
+    let output = submit.output().unwrap();
+    assert_says(&output, "AWS_CA_BUNDLE is ignored, so set SSL_CERT_FILE");
 }
