@@ -14,7 +14,8 @@ use crate::lookup::OUTAGE_WAIT_MAX;
 /// How long a late result is kept. The next attempt may come with the next scrape or health check.
 const KEPT_FOR: Duration = Duration::from_mins(5);
 
-/// The names whose latest lookup has succeeded after its caller had stopped waiting.
+/// The hosts whose latest lookup has succeeded after its caller had stopped waiting. The keys have no port, because
+/// HTTP clients resolve a host without it.
 static LATE_RESULTS: Mutex<BTreeMap<String, LateResult>> = Mutex::new(BTreeMap::new());
 
 struct LateResult {
@@ -51,13 +52,14 @@ async fn look_up_with(
         let result = lookup(&name);
         // The caller's next lookup must already see the outcome of this one.
         let mut late_results = LATE_RESULTS.lock();
-        late_results.remove(&name);
+        let (host, _) = host_and_port(&name);
+        late_results.remove(host);
         if let Err(Ok(addresses)) = sender.send(result) {
             let result = LateResult {
                 addresses,
                 arrived_at: Instant::now(),
             };
-            late_results.insert(name, result);
+            late_results.insert(host.to_owned(), result);
         }
     });
 
@@ -73,7 +75,19 @@ async fn look_up_with(
 fn recall(name: &str) -> Option<Vec<SocketAddr>> {
     let mut late_results = LATE_RESULTS.lock();
     late_results.retain(|_, result| result.arrived_at.elapsed() < KEPT_FOR);
-    Some(late_results.get(name)?.addresses.clone())
+
+    let (host, port) = host_and_port(name);
+    let port = port?;
+    let mut addresses = late_results.get(host)?.addresses.clone();
+    for address in &mut addresses {
+        address.set_port(port);
+    }
+    Some(addresses)
+}
+
+fn host_and_port(name: &str) -> (&str, Option<u16>) {
+    name.rsplit_once(':')
+        .map_or((name, None), |(host, port)| (host, port.parse().ok()))
 }
 
 #[cfg(test)]
@@ -113,6 +127,8 @@ mod tests {
     #[tokio::test]
     async fn a_late_result_serves_the_next_attempt_until_a_lookup_fails_or_is_quick() {
         assert_eq!(slow_lookup(Ok(address(1))).await, None);
+        let other_port = SocketAddr::from(([10, 0, 0, 1], 2));
+        assert_eq!(recall("slow.test:2"), Some(vec![other_port]));
         assert_eq!(slow_lookup(Ok(address(2))).await, Some(address(1)));
 
         let failure = Err(io::ErrorKind::NotFound.into());
