@@ -11,8 +11,21 @@ use serde::{Deserialize, Serialize};
 use settings::values::{Deferred, Time};
 use settings::{ConfigError, Environment, Expected, Field, scalar};
 
-use crate::network_advice::{OWN_BUNDLE, USUAL_BUNDLE, USUAL_PROXY};
 use crate::objects::{self, ObjectSettings, RetentionKeys, StorageClass};
+
+/// The variables with which other programs get a proxy.
+pub(crate) const USUAL_PROXY: [&str; 6] = [
+    "HTTPS_PROXY",
+    "https_proxy",
+    "HTTP_PROXY",
+    "http_proxy",
+    "ALL_PROXY",
+    "all_proxy",
+];
+/// The variables with which other programs get a CA bundle.
+pub(crate) const USUAL_BUNDLE: [&str; 3] =
+    ["AWS_CA_BUNDLE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"];
+pub(crate) const OWN_BUNDLE: &str = "SSL_CERT_FILE";
 
 /// Variables that begin like this belong to a kind of store.
 const PREFIXES: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];

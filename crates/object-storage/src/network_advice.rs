@@ -1,20 +1,7 @@
 //! Names our variables for a proxy or a CA bundle if the environment has only those that other programs read.
 
 use crate::StoreConfig;
-
-/// The variables with which other programs get a proxy.
-pub(crate) const USUAL_PROXY: [&str; 6] = [
-    "HTTPS_PROXY",
-    "https_proxy",
-    "HTTP_PROXY",
-    "http_proxy",
-    "ALL_PROXY",
-    "all_proxy",
-];
-/// The variables with which other programs get a CA bundle.
-pub(crate) const USUAL_BUNDLE: [&str; 3] =
-    ["AWS_CA_BUNDLE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"];
-pub(crate) const OWN_BUNDLE: &str = "SSL_CERT_FILE";
+use crate::config::{OWN_BUNDLE, USUAL_BUNDLE, USUAL_PROXY};
 
 /// Clauses for the errors of connections. Each is empty, or begins with `; `. They name no value, because the URL of a
 /// proxy may have a password.
