@@ -103,7 +103,7 @@ fn a_process_with_the_address_of_the_living_owner_names_the_flags_to_set() {
     let _first = served.start("serve", "first", &flags);
     let (second, _) = add_process(&mut served, "serve", "second", &flags);
     wait::until("the check names the remedy", || {
-        readiness(&second).1.contains("--listen 0.0.0.0:8650")
+        readiness(&second).1.contains("--listen :8650")
     });
 }
 
