@@ -16,6 +16,7 @@ use crate::passthrough;
 use crate::redis::local;
 use crate::refusal::TOO_MANY_CLIENTS;
 use crate::requests::{handle_remainder, handle_requests};
+use crate::state::passthrough::Passthrough;
 use crate::state::request::ClientId;
 use crate::table::{ClientIndex, PoolIndex};
 use crate::time::millisecond_of;
@@ -52,12 +53,17 @@ impl Core {
             .set_authenticated(!served.plan.conf.requires_password());
         client.flow.set_proxy_paused(self.holds_requests);
         let is_passthrough = served.plan.conf.passthrough;
-        client.passthrough = is_passthrough.then(Box::default);
+        client.passthrough = is_passthrough.then(|| {
+            Box::new(Passthrough {
+                awaits_resume: self.holds_requests,
+                ..Passthrough::default()
+            })
+        });
         self.clients.insert(client);
         served.clients += 1;
         served.plan.counters.pool.client_connections.add(1);
         self.stats.accepted.add(1);
-        if is_passthrough {
+        if is_passthrough && !self.holds_requests {
             self.update_client(id, passthrough::open);
         }
         Ok(id)

@@ -6,6 +6,7 @@
 //! read to its end. [`super::abandoned`] handles the clients that leave meanwhile.
 
 use super::{Core, list_for_resume};
+use crate::passthrough;
 
 impl Core {
     /// Handles no further request until [`Core::release_requests`]. Replies are still delivered.
@@ -23,9 +24,18 @@ impl Core {
             return;
         }
         self.holds_requests = false;
+        let mut without_server = Vec::new();
         for (_, client) in self.clients.iter_mut() {
             client.flow.set_proxy_paused(false);
             list_for_resume(client, &mut self.clients_to_resume);
+            if let Some(state) = &mut client.passthrough
+                && std::mem::take(&mut state.awaits_resume)
+            {
+                without_server.push(client.id);
+            }
+        }
+        for id in without_server {
+            self.update_client(id, passthrough::open);
         }
     }
 }

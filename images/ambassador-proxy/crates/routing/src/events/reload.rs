@@ -78,7 +78,8 @@ impl Core {
         let old_servers = old_pool.plan.health.servers.clone();
         let keeps_server =
             position_of(&plan.health.servers, &old_servers[ServerIndex::FIRST]).is_some();
-        let keeps_passthrough = keeps_server && plan.conf.passthrough;
+        let is_passthrough = plan.conf.passthrough;
+        let keeps_passthrough = keeps_server && is_passthrough;
         let had_primary = old_pool.plan.conf.sentinel.is_some()
             && !old_servers[ServerIndex::FIRST].address.is_unknown_primary();
         let old_connections: Vec<_> = old_servers
@@ -121,6 +122,13 @@ impl Core {
         };
         self.abandon_connections(index, &abandoned, others);
         self.disconnect_clients(index, |client| {
+            if client
+                .passthrough
+                .as_ref()
+                .is_some_and(|it| it.awaits_resume)
+            {
+                return !is_passthrough;
+            }
             (had_primary && !keeps_server)
                 || (client.passthrough.is_some() && !keeps_passthrough)
                 || (client.has_dedicated_connection() && !keeps_database)

@@ -9,6 +9,8 @@ use crate::table::UpstreamIndex;
 pub(crate) struct Passthrough {
     /// `None` until the client has sent the password of `redis_auth`, and after the connection has closed.
     pub(crate) upstream: Option<UpstreamIndex>,
+    /// Whether the client has connected during the current pause. It belongs to no server until the pause ends.
+    pub(crate) awaits_resume: bool,
     /// The rest of a request whose beginning was passed on.
     pub(crate) tail: Option<RequestTail>,
     /// An estimate of the number of requests without a reply. Subscriptions and `CLIENT REPLY` make it inexact.
