@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 
 use cache_protocol::Protocol;
+use cache_protocol::failure::is_read_only;
 use management::LoggedReasons;
 use management::outcomes::{Outcomes, Problem, Setback};
 use parking_lot::Mutex;
@@ -273,6 +274,9 @@ impl ServerHooks for ServerLink {
     fn could_not_serve(&self, reply: &[u8]) {
         let remedy = if reply.starts_with(b"-OOM") {
             "raise the server's `maxmemory`, set a `maxmemory-policy`, or delete keys"
+        } else if is_read_only(reply) {
+            "the server is a replica: give the pool its primary's address, or promote it with `REPLICAOF NO ONE` and \
+             remove `replicaof` from its settings"
         } else {
             READ_LOG
         };

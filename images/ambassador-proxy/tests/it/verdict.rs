@@ -95,6 +95,19 @@ fn the_level_follows_the_faults() {
             repair: |cache| cache.servers[0].thaw(),
         },
         Fault {
+            name: "server is a replica",
+            stops_job: true,
+            finding: "READONLY",
+            inject: |cache| {
+                let nobody = free_port().to_string();
+                let mut admin = cache.servers[0].client();
+                admin.query(&["REPLICAOF", "127.0.0.1", &nobody]);
+            },
+            repair: |cache| {
+                cache.servers[0].client().query(&["REPLICAOF", "NO", "ONE"]);
+            },
+        },
+        Fault {
             name: "wrong database",
             stops_job: true,
             finding: "server s0",
@@ -178,6 +191,45 @@ fn reply_log_and_status_name_the_key_that_allows_a_command() {
             1
         );
     }
+}
+
+#[test]
+fn a_read_only_shard_is_named_and_keeps_serving_reads() {
+    let servers = [Server::redis(&[])];
+    let nobody = free_port().to_string();
+    servers[0].client().query(&["SET", "apple", "red"]);
+    servers[0]
+        .client()
+        .query(&["REPLICAOF", "127.0.0.1", &nobody]);
+
+    for keys in [
+        "redis: true, auto_eject_hosts: true, server_failure_limit: 1",
+        "redis: true, passthrough: true",
+    ] {
+        let port = free_port();
+        let proxy = Proxy::with_variables(&config(port, keys, &servers), &VARIABLES);
+        let mut client = Client::connect(port);
+        wait_until("the status names the shard", || {
+            assert!(client.query(&["SET", "a", "1"]).starts_with("-READONLY"));
+            assert_eq!(client.query(&["GET", "apple"]), "$3\r\nred\r\n");
+            let findings = service(&proxy)["findings"].to_string();
+            findings.contains("s0") && findings.contains("REPLICAOF NO ONE")
+        });
+    }
+}
+
+#[test]
+fn the_remedy_for_a_rejected_script_is_a_hash_tag() {
+    let servers = [Server::redis(&[]), Server::redis(&[])];
+    let port = free_port();
+    let proxy = Proxy::start(&config(port, "redis: true", &servers), &[]);
+    let script: Vec<&str> = "EVAL return 8 a b c d e f g h".split(' ').collect();
+    assert!(Client::connect(port).query(&script).starts_with("-ERR"));
+
+    proxy.wait_for_log(&["hash tag"]);
+    let findings = service(&proxy)["findings"].to_string();
+    assert!(findings.contains("hash tag"), "{findings}");
+    assert!(!findings.contains("strict"), "{findings}");
 }
 
 #[test]

@@ -23,8 +23,8 @@ pub enum Remedy {
     Database(u64),
     /// `compat: friendly`.
     Friendly,
-    /// `compat: strict`, which runs a script on the server of its first key.
-    Strict,
+    /// The same hash tag in all keys of a script.
+    HashTag,
     /// A `request_max` above this one.
     RequestMax(u64),
     /// More `own_connections` than these.
@@ -68,9 +68,7 @@ impl Remedy {
                 "set the pool's redis_db to the client's database or, with one server, set passthrough: true"
             }
             Self::Friendly => "set compat: friendly in the pool",
-            Self::Strict => {
-                "give the script's keys the same hash tag, or set compat: strict in the pool"
-            }
+            Self::HashTag => "give the script's keys the same hash tag",
             Self::RequestMax(_) => "raise the pool's request_max",
             Self::OwnConnections(_) => "raise the pool's own_connections",
             Self::Password => "set server_password_file or redis_auth in the pool",
@@ -92,7 +90,8 @@ impl Remedy {
             Self::Passthrough | Self::AclUser => pool.passthrough,
             Self::Database(number) => pool.passthrough || u64::from(pool.redis_db) == number,
             Self::Friendly => pool.compat != Compat::Strict,
-            Self::Strict => pool.compat == Compat::Strict,
+            // Such a pool runs a script on the server of its first key.
+            Self::HashTag => pool.compat == Compat::Strict,
             Self::RequestMax(limit) => pool.request_max > limit,
             Self::OwnConnections(limit) => pool.own_connections > limit,
             Self::Password => pool.has_password() || pool.passthrough,

@@ -161,15 +161,21 @@ pub fn is_overload_error(reply: &[u8]) -> bool {
 /// Whether an error is caused by the state of the server, and not by the request.
 pub fn is_servers_fault(reply: &[u8]) -> bool {
     const OTHERS: [&[u8]; 3] = [b"-MISCONF ", b"-NOREPLICAS ", b"-MASTERDOWN "];
-    is_overload_error(reply) || OTHERS.iter().any(|error| reply.starts_with(error))
+    is_overload_error(reply)
+        || is_read_only(reply)
+        || OTHERS.iter().any(|error| reply.starts_with(error))
+}
+
+/// Whether a replica has rejected a write.
+pub fn is_read_only(error: &[u8]) -> bool {
+    // Errors of scripts and transactions quote the original one.
+    error.starts_with(b"-READONLY ")
+        || memchr::memmem::find(error, b"READONLY You can't write").is_some()
 }
 
 /// Whether an error means that the server has become a replica.
 pub fn is_demotion(error: &[u8]) -> bool {
-    // Errors of scripts and transactions quote the original one.
-    error.starts_with(b"-READONLY ")
-        || memchr::memmem::find(error, b"READONLY You can't write").is_some()
-        || is_forced_unblock(error)
+    is_read_only(error) || is_forced_unblock(error)
 }
 
 /// Whether an error ends a blocking command because of a failover. Redis closes the connection after it.

@@ -92,7 +92,7 @@ fn frame_replies(
             Ok(Scan::Done(length)) => {
                 let is_whole = up.reader.finish_reply();
                 let kind = is_whole.then_some(reply[0]);
-                if kind == Some(b'-') && is_servers_fault(reply) {
+                if kind == Some(b'-') && is_servers_fault(&reply[..length]) {
                     up.server.hooks.could_not_serve(&reply[..length]);
                 }
                 if kind == Some(b'-') && needs_primary && is_demotion(&reply[..length]) {

@@ -16,7 +16,7 @@ use crate::table::ServerIndex;
 
 /// Why a script is refused, with both remedies.
 const SPREAD_SCRIPT: &str = "its keys are on different servers; give them the same hash tag, or set \
-    `compat: strict` in the pool to run scripts on the server of their first key";
+    `compat: strict` in the pool to run scripts on the server of their first key, unless clients send HELLO";
 
 /// The server that gets a request, or the failure that its client gets instead.
 pub(crate) type Server = Result<ServerIndex, Failure>;
@@ -87,7 +87,7 @@ pub(crate) fn locate_command(
     }
     locate_keys(pool, args.frame, keys, now).map_err(|error| match error {
         MultiKeyError::SeveralServers if is_script => {
-            pool.note_rejection(command.name, Remedy::Strict, now);
+            pool.note_rejection(command.name, Remedy::HashTag, now);
             Refusal::unsupported(command.name, SPREAD_SCRIPT)
         }
         _ => Refusal::unsupported(command.name, error.reason()),
