@@ -107,12 +107,40 @@ fn next_midnight() -> SystemTime {
     UNIX_EPOCH + DAY * (days + 1)
 }
 
-#[test]
-fn the_printed_settings_neither_repeat_nor_miss_a_job() {
+fn printed_settings() -> String {
     let page = readme::read("docs/leader-elector/exec.md");
     let (_, rest) = page.split_once("# celeryconfig.py\n").unwrap();
     let (settings, _) = rest.split_once("```").unwrap();
-    let Some(mut shop) = Shop::start(settings) else {
+    settings.to_owned()
+}
+
+#[test]
+fn the_printed_settings_resume_after_redis_has_lost_its_data() {
+    let Some(shop) = Shop::start(&printed_settings()) else {
+        return;
+    };
+    let midnight = next_midnight();
+    shop.set_clock(midnight, 11);
+    let mut first = shop.beat(0);
+    assert_eq!(shop.daily_jobs(), 0);
+    let second = shop.beat(1);
+
+    shop.broker.query(&["FLUSHALL"]);
+    first.end();
+    second.logged(LEADS);
+    assert_eq!(shop.daily_jobs(), 0);
+    shop.set_clock(midnight, 13);
+    until("the job is sent", || shop.queue_length("daily") == 1);
+
+    let third = shop.beat(0);
+    second.signal(Signal::SIGTERM);
+    third.logged(LEADS);
+    assert_eq!(shop.daily_jobs(), 1);
+}
+
+#[test]
+fn the_printed_settings_neither_repeat_nor_miss_a_job() {
+    let Some(mut shop) = Shop::start(&printed_settings()) else {
         return;
     };
     let midnight = next_midnight();
