@@ -3,6 +3,7 @@
 //! Each turn takes everything that has arrived since the last one. So all requests that waited for
 //! the disk share one log entry and one transaction (group commit).
 
+pub(crate) mod admission;
 mod bootstrap;
 mod fence;
 mod pods;
@@ -291,6 +292,9 @@ impl Driver {
             // Even a short disagreement must restart the delay of a bootstrap.
             self.find_group()?;
         }
+        if matches!(&input, Input::Frame { frame, .. } if !self.admits(frame)) {
+            return Ok(());
+        }
         let Some(replica) = &mut self.replica else {
             // The closed channel tells the caller that the command was not carried out.
             return Ok(());
@@ -384,6 +388,7 @@ impl Driver {
             }
         }
         self.forget_abandoned_requests();
+        self.update_admission();
         self.publish_status();
         Ok(())
     }

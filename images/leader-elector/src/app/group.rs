@@ -9,14 +9,14 @@ use raft_leases::bootstrap::{FencingState, Hello, KnownPeers, PodState, fencing_
 use raft_leases::replica::Options;
 use raft_leases::store::{DiskStore, MemoryStore, Store};
 use raft_leases::wire::Frame;
-use tracing::{info, warn};
+use tracing::info;
 
 use super::status;
 use super::work::Member;
 use crate::backend::raft::Raft;
 use crate::config::{Config, PeerAuth, RaftConfig};
 use crate::discovery::Discovery;
-use crate::driver::{self, Driver, Input, Mailbox, Peers, Shared};
+use crate::driver::{self, Driver, Input, Mailbox, Peers, Shared, admission};
 use crate::metrics::GroupParts;
 use crate::transport::{Inbox, Outbox, Transport};
 
@@ -44,11 +44,8 @@ pub(super) struct Group {
 impl Group {
     /// Opens the store and the peer port.
     pub(super) async fn bind(config: &Config, raft: &RaftConfig) -> anyhow::Result<Self> {
-        if matches!(raft.auth, PeerAuth::None) && !raft.is_alone() {
-            warn!(
-                "members are not authenticated: every process that reaches the peer port can join \
-                 the group; set --peer-secret-file to prevent this"
-            );
+        if raft.insecure_peers {
+            admission::warn_of_missing_authentication();
         }
         let mut store: Box<dyn Store> = match &raft.data_dir {
             Some(directory) => Box::new(DiskStore::open(directory)?),
@@ -87,7 +84,10 @@ impl Group {
         let options = options(config, raft, identity.id)?;
         let peers = Box::new(transport.outbox());
         let delay = fencing_delay(config.agent.ttl);
-        let driver = Driver::new(inbox, store, peers, identity, options, hello, delay);
+        let mut driver = Driver::new(inbox, store, peers, identity, options, hello, delay);
+        if matches!(raft.auth, PeerAuth::None) && !raft.insecure_peers {
+            driver.stay_alone();
+        }
         let lists_everyone = raft.discovery.lists_everyone();
         // The mailbox is empty, so it has room. A group of one can then serve its very first request.
         let _ = mailbox.send(Input::Peers(KnownPeers {

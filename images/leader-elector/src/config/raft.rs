@@ -38,6 +38,8 @@ pub struct RaftConfig {
     pub expect: u16,
     /// How members authenticate each other.
     pub auth: PeerAuth,
+    /// Value of `--insecure-peers`.
+    pub insecure_peers: bool,
     /// Maximum number of voters.
     pub max_voters: u16,
     /// Number of voters that are never removed because of silence.
@@ -256,6 +258,7 @@ pub(super) fn config(
         group_name: group_name(flags)?,
         expect,
         auth: PeerAuth::None,
+        insecure_peers: args.insecure_peers,
         max_voters: args.max_voters,
         min_voters: args.min_voters,
         dead_after: args.dead_after,

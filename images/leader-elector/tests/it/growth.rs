@@ -1,6 +1,7 @@
 //! Grows a group from one member with `--peers`, as `docs/leader-elector/members.md` describes.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -29,11 +30,14 @@ impl Hosts {
 
     /// Starts a member that lists the first `listed` members, and waits until it is in a working group.
     fn start(&self, number: usize, listed: usize) -> Child {
+        in_a_group(self.spawn(number, listed, &["--insecure-peers"]))
+    }
+
+    fn spawn(&self, number: usize, listed: usize, further: &[&str]) -> Child {
         let entries: Vec<String> = (0..listed)
             .map(|other| format!("app-{other}={}", self.peers[other]))
             .collect();
         let flags = [
-            "--insecure-peers",
             "--http=127.0.0.1:0",
             &format!("--id=app-{number}"),
             &format!("--data-dir={}", self.data_dir(number)),
@@ -41,10 +45,19 @@ impl Hosts {
             &format!("--advertise={}", self.peers[number]),
             &format!("--peers={}", entries.join(",")),
         ];
-        let member = Child::start(child::image(BINARY, &flags));
-        until("a quorum", || cluster(&member)["quorum"] == true);
-        member
+        Child::start(child::image(BINARY, &[&flags, further].concat()))
     }
+}
+
+fn in_a_group(member: Child) -> Child {
+    until("a quorum", || cluster(&member)["quorum"] == true);
+    member
+}
+
+fn count(member: &Child, role: &str) -> usize {
+    let cluster = cluster(member);
+    let members = cluster["members"].as_array().unwrap().iter();
+    members.filter(|it| it["role"] == role).count()
 }
 
 fn cluster(member: &Child) -> Value {
@@ -78,11 +91,7 @@ fn with_the_full_list_the_first_member_rejoins_after_losing_its_disk() {
     let hosts = Hosts::new();
     let first = hosts.start(0, 1);
     let others = [1, 2].map(|number| hosts.start(number, 3));
-    until("the new members vote", || {
-        let cluster = cluster(&others[0]);
-        let members = cluster["members"].as_array().unwrap().iter();
-        members.filter(|it| it["role"] == "voter").count() == 3
-    });
+    until("the new members vote", || count(&others[0], "voter") == 3);
     stop(first);
     let mut first = hosts.start(0, 3);
     let group = cluster(&first)["group"].take();
@@ -92,4 +101,79 @@ fn with_the_full_list_the_first_member_rejoins_after_losing_its_disk() {
     std::fs::remove_dir_all(hosts.data_dir(0)).unwrap();
     let first = hosts.start(0, 3);
     assert_eq!(cluster(&first)["group"], group);
+}
+
+#[test]
+fn a_lone_member_without_authentication_admits_nobody() {
+    let hosts = Hosts::new();
+    let first = in_a_group(hosts.spawn(0, 1, &[]));
+    let second = hosts.spawn(1, 2, &["--insecure-peers"]);
+
+    let warning = until_some("the finding", || finding(&first, "new member"));
+    assert!(warning.to_string().contains("--peer-secret-file"));
+    second.logged("joining an existing group as a new member");
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "nothing must happen while the second member repeats its request"
+    )]
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(cluster(&first)["members"].as_array().unwrap().len(), 1);
+    assert_ne!(cluster(&second)["quorum"], true);
+
+    stop(first);
+    let _first = hosts.start(0, 1);
+    in_a_group(second);
+}
+
+#[test]
+fn a_grown_group_without_authentication_replaces_its_members() {
+    let hosts = Hosts::new();
+    let first = hosts.start(0, 1);
+    let second = hosts.start(1, 2);
+    stop(first);
+    let first = in_a_group(hosts.spawn(0, 1, &[]));
+    until("the warning", || {
+        let log = first.log();
+        log.iter().any(|line| line.contains("not authenticated"))
+    });
+
+    // Retiring the second member leaves the first one alone.
+    stop(second);
+    let mut remove = child::command(BINARY, &["ctl", "members", "remove", "app-1"]);
+    remove.arg(format!("--url=http://{}", first.address("admin")));
+    assert!(remove.status().unwrap().success());
+    until("the removal", || count(&first, "learner") == 0);
+    let _successor = hosts.start(2, 3);
+    assert_eq!(finding(&first, "new member"), None);
+}
+
+/// The steps of `docs/leader-elector/backends.md`, back to a group that has kept its volume.
+#[test]
+fn tokens_keep_rising_through_changes_of_the_backend() {
+    let token_of = |sidecar: Child| {
+        let address = sidecar.address("http");
+        let token = until_some("a lease", || {
+            let response = http::post(address, "/becomeLeader", r#"{"ttl_ms":1000}"#).ok()?;
+            response.json()["token"]
+                .as_u64()
+                .filter(|_| response.status == 200)
+        });
+        stop(sidecar);
+        token
+    };
+    let floor_above = |token: u64| format!("--token-floor={}", token + 1);
+    let hosts = Hosts::new();
+
+    let first = token_of(hosts.spawn(0, 1, &[]));
+    let flags = [
+        "--backend=single",
+        "--http=127.0.0.1:0",
+        &floor_above(first),
+    ];
+    let second = token_of(Child::start(child::image(BINARY, &flags)));
+    let floor = floor_above(second);
+    let third = token_of(hosts.spawn(0, 1, &[&floor]));
+    let after_restart = token_of(hosts.spawn(0, 1, &[&floor]));
+    let tokens = [first, second, third, after_restart];
+    assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
 }
