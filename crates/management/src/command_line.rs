@@ -13,6 +13,7 @@ use settings::{
 };
 
 pub mod help;
+mod ignored_file;
 mod shared;
 #[cfg(test)]
 mod tests;
@@ -226,6 +227,7 @@ pub fn load_with_ctl<A: ImageArgs, C: clap::Subcommand + ctl::ImageCommand>(
         Some(path) => file(path)?,
         None => FileSettings::default(),
     };
+    let ignored_file = config.as_deref().and_then(ignored_file::warning);
     let Resolved {
         args,
         mut matches,
@@ -241,6 +243,7 @@ pub fn load_with_ctl<A: ImageArgs, C: clap::Subcommand + ctl::ImageCommand>(
         effective.hide("replicate");
     }
     shared.warnings = warnings;
+    shared.warnings.extend(ignored_file);
     let subcommand = match matches.subcommand() {
         None => Subcommand::Run,
         Some(("check", matches)) => Subcommand::Check(matches.clone()),
