@@ -9,4 +9,4 @@ cut: {age: 1s}
 layout: lines
 date-from: lines
 # One directory per day is useful for lifecycle rules and query engines.
-store: {url: "s3://logs/{namespace}/{pod}/dt={date}", endpoint: "http://store:8333"}
+store: {url: "s3://logs/web/test/{namespace}/{pod}/dt={date}", endpoint: "http://store:8333"}

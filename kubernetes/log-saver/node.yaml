@@ -97,4 +97,4 @@ data:
     logs: [{preset: kubernetes}]
     state: /state
     layout: lines
-    store: {url: "s3://logs/nodes/{host}/{namespace}/{pod}/dt={date}", endpoint: "http://store:8333"}
+    store: {url: "s3://logs/nodes/test/{host}/{namespace}/{pod}/dt={date}", endpoint: "http://store:8333"}

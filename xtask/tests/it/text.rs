@@ -70,3 +70,28 @@ fn the_architecture_names_only_files_that_exist() {
         assert!(crate::root().join(path).exists(), "{path} does not exist");
     }
 }
+
+/// `prune` deletes all that a URL's placeholders match, so a copied URL must not match those of other services.
+#[test]
+fn printed_store_urls_begin_with_a_service_and_its_environment() {
+    let is_printed = |path: &&String| {
+        let is_recipe = path.starts_with("compose/") || path.starts_with("kubernetes/");
+        path.ends_with(".md") || (is_recipe && path.ends_with("ml"))
+    };
+    let mut count = 0;
+    for path in files().iter().filter(is_printed) {
+        let text = read(path);
+        let urls = text.lines().filter_map(|line| {
+            let line = line.trim_start();
+            line.strip_prefix("store: {url: \"")
+                .or_else(|| line.strip_prefix("url: \"s3://"))
+        });
+        for url in urls {
+            let (fixed, _) = url.split_once(['{', '"']).expect("a quoted URL");
+            let has_environment = ["/prod/", "/test/"].iter().any(|it| fixed.contains(it));
+            assert!(has_environment, "{path}: {url}");
+            count += 1;
+        }
+    }
+    assert!(count > 10, "only {count} URLs were found");
+}

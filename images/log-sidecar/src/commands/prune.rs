@@ -3,6 +3,7 @@
 mod own_logs;
 mod scope;
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use anyhow::Result;
@@ -48,8 +49,18 @@ impl StoreCommand<'_> {
         let mut progress = Progress::new("generations deleted", walk.entries.len());
         let mut generations = 0;
         let mut objects = 0;
+        let mut streams = BTreeSet::new();
+        let verb = if args.dry_run {
+            "would delete"
+        } else {
+            "deleting"
+        };
         walk.for_each_batch(async |batch| {
             for piece in batch.iter().flat_map(|section| &section.pieces) {
+                let stream = &piece.saved.seal.origin.stream;
+                if streams.insert(stream.clone()) {
+                    print_note(&format!("{verb} old logs of the stream {stream:?}"));
+                }
                 if !args.dry_run {
                     self.delete(piece).await?;
                     progress.step(piece.is_last().into());

@@ -57,7 +57,7 @@ fn all_queries_of_the_manual_work_with_a_probe_object_and_broken_lines() {
             .split_once("```")
             .unwrap()
             .0
-            .replace("s3://bucket/logs", "store")
+            .replace("s3://my-bucket/shop/prod", "store")
     });
     let lines: Vec<_> = text.lines().map(|line| [line]).collect();
     for packages in [python::DUCKDB, "duckdb==1.5.1"] {
@@ -90,7 +90,7 @@ fn save_and_read(programs: &Path, endpoint: &str, compression: &str, decompresso
     fs::write(rig.config(), config).unwrap();
     let written = save_with_faults(&rig) + &save_split_record(&rig);
 
-    let query = query_of_manual().replace("s3://bucket/logs", &dir);
+    let query = query_of_manual().replace("s3://my-bucket/shop/prod", &dir);
     let objects = rig.path("objects");
     let mut reader = child::command(programs.join("python"), &["-c", READER]);
     reader.args([endpoint, &dir, &query]).arg(&objects);

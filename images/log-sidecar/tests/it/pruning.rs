@@ -298,3 +298,34 @@ fn a_dry_run_prints_the_cut_off_and_the_logs_and_deletes_nothing() {
     assert_eq!(String::from_utf8(output.stdout).unwrap(), expected);
     assert!(bucket.0.objects() == objects);
 }
+
+#[test]
+fn the_printed_prefix_protects_neighbours_and_the_deleted_streams_are_named() {
+    let page = testing::readme::read("docs/log-sidecar/stores.md");
+    let (_, rest) = page.split_once("url: \"s3://my-bucket/").unwrap();
+    let (prefix, _) = rest.split_once('"').unwrap();
+    let services = [
+        Service::new(prefix, "{app}", "", "web-1"),
+        Service::new(&prefix.replace("prod", "staging"), "{app}", "", "web-2"),
+        Service::new(&prefix.replace("shop", "billing"), "audit", "", "web-3"),
+    ];
+    let bucket = Bucket::filled_by(&services);
+    let run = |service: &Service, args: &[&str]| {
+        let machine = Rig::new("");
+        let output = service.command(&machine, &bucket, args).output().unwrap();
+        assert_succeeded(&output);
+        [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap())
+    };
+
+    for (flags, verb) in [(&["--dry-run"][..], "would delete"), (&[], "deleting")] {
+        let [_, notes] = run(&services[0], &[&["prune", "--keep", "30d"], flags].concat());
+        let note = format!("{verb} old logs of the stream \"cart\"");
+        assert!(notes.contains(&note), "{notes}");
+        assert!(!notes.contains("audit"), "{notes}");
+    }
+    for (index, service) in services.iter().enumerate().skip(1) {
+        run(service, &["drain"]);
+        assert_eq!(run(service, &["cat"])[0], format!("{index}\n"));
+    }
+    assert!(!bucket.0.objects().keys().any(|it| it.contains("shop/prod")));
+}

@@ -42,7 +42,7 @@ fn values(database: &str) -> Result<String> {
             &format!("127.0.0.1:7000:1\"], redis_db: {database}"),
         )
         .replace(
-            "s3://my-bucket/shop/{namespace}/dt={date}/{pod}\"}",
+            "s3://my-bucket/shop/prod/{namespace}/dt={date}/{pod}\"}",
             "file:///var/lib/log-sidecar/store/{namespace}/dt={date}/{pod}\"}\n      cut: {age: 1s}",
         );
     Ok(format!(

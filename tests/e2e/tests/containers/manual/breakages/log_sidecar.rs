@@ -22,8 +22,8 @@ fn prepare_with_bucket(it: &Deployment) -> Result<()> {
     prepare(it)?;
     it.edit(
         CONFIG,
-        "\"file:///var/lib/log-sidecar/store/dt={date}\"",
-        "'s3://my-bucket/logs/dt={date}/{pod}', endpoint: 'http://store:8333'",
+        "\"file:///var/lib/log-sidecar/store/shop/prod/dt={date}\"",
+        "'s3://my-bucket/shop/prod/dt={date}/{pod}', endpoint: 'http://store:8333'",
     )?;
     it.configure(
         "logs",
