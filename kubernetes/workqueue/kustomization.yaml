@@ -11,19 +11,20 @@
 #     cargo xtask images workqueue-worker
 #     kind load docker-image workqueue-worker:0.1.0
 #
-# Start the containers. The directories scale/ and keda/ each add a way to start and stop workers.
+# Start the containers. The directories scale/ and keda/ each add a way to start and stop workers,
+# and shim/ hides the token from the commands.
 #
 #     kubectl apply -k kubernetes/workqueue/
 #
 # 2. Use
 #
-# Write texts to the directory /shared of a worker, submit them, and show the counts of all words. Each
+# Write texts to the directory /tmp of a worker, submit them, and show the counts of all words. Each
 # worker has its own directory, so all commands must use the same pod:
 #
 #     POD=$(kubectl get pod -l app=worker -o name | head -n 1)
-#     kubectl exec "$POD" -c worker -- python3 /app/words.py texts /shared/texts 24
-#     kubectl exec "$POD" -c workqueue-worker -- /workqueue-worker submit --wait --run all /shared/texts
-#     kubectl exec "$POD" -c workqueue-worker -- /workqueue-worker logs --json 'all>total'
+#     kubectl exec "$POD" -c worker -- python3 /app/words.py texts /tmp/texts 24
+#     kubectl exec "$POD" -c worker -- /tools/workqueue-worker submit --wait --run all /tmp/texts
+#     kubectl exec "$POD" -c worker -- /tools/workqueue-worker logs --json 'all>total'
 #
 # Open http://localhost:8650 in a browser while the second command is running. The web UI shows the
 # stages. It prompts for the access token, which the first command prints after the word `admin`:
@@ -49,6 +50,23 @@ resources:
   - ../../compose/workqueue
 generatorOptions: {disableNameSuffixHash: true}
 secretGenerator:
-  # This token is public. In production, generate one with `openssl rand -hex 16`.
+  # These tokens are public. In production, generate each with `openssl rand -hex 16`.
   - name: workqueue
-    literals: [tokens=admin this-is-for-trying-only]
+    literals:
+      - |-
+        tokens=admin this-is-for-trying-only
+        work this-is-for-trying-workers
+      - work-token=work this-is-for-trying-workers
+patches:
+  # The example's program. Your own is part of your image.
+  - patch: |
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata: {name: worker}
+      spec:
+        template:
+          spec:
+            containers:
+              - name: worker
+                volumeMounts: [{name: words, mountPath: /app, readOnly: true}]
+            volumes: [{name: words, configMap: {name: words}}]

@@ -1,14 +1,12 @@
-# The workers. In each pod, the sidecar workqueue-worker holds the token and fetches work from the
-# queue. The container `worker` runs the commands in the public Python image, and needs neither the
-# token nor a network. Native sidecars (init containers that keep running) need Kubernetes 1.29 or
-# later.
+# The workers. Replace the image of the container `worker` with one that has your commands. They can
+# read the worker's token, so it is only a `work` token; shim/worker.yaml hides it from them. There is
+# no `replicas`, so that `kubectl apply` does not undo a scaler.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: worker
   labels: {app: worker}
 spec:
-  replicas: 2
   selector:
     matchLabels: {app: worker}
   template:
@@ -17,6 +15,8 @@ spec:
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
+      # Longer than --grace, which must cover the longest command.
+      terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -36,16 +36,19 @@ spec:
             limits: {memory: 32Mi}
           volumeMounts:
             - {name: tools, mountPath: /tools}
-        - name: workqueue-worker
-          image: workqueue-worker:0.1.0
-          restartPolicy: Always
-          # Without --jobs, a large node would run more commands than the memory limits allow.
-          args: [work, --jobs=2, --shim, /shared/shim.sock]
+      containers:
+        - name: worker
+          image: python:3.12-slim
+          # --jobs commands run at once, and must fit this container's limits.
+          command: [/tools/workqueue-worker, work, --jobs=1, --grace=50s]
           env:
             - {name: WORKQUEUE_WORKER_URL, value: "http://workqueue-worker:8650"}
             - {name: WORKQUEUE_WORKER_TOKEN_FILE, value: /etc/workqueue/tokens}
-            - {name: WORKQUEUE_WORKER_STATE, value: /shared/state}
+            - {name: WORKQUEUE_WORKER_STATE, value: /tmp/workqueue}
             - {name: WORKQUEUE_WORKER_PRE_DRAIN, value: 0s}
+          # The variables of a bucket for `publish`. For a directory, mount a volume in this container.
+          envFrom:
+            - secretRef: {name: worker-env, optional: true}
           ports:
             - {name: queue-probe, containerPort: 9651}
           readinessProbe:
@@ -60,39 +63,18 @@ spec:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
           resources:
-            requests: {cpu: 20m, memory: 32Mi}
-            limits: {memory: 64Mi}
-          volumeMounts:
-            - {name: shared, mountPath: /shared}
-            - {name: tokens, mountPath: /etc/workqueue, readOnly: true}
-      containers:
-        - name: worker
-          image: python:3.12-slim
-          command: [/tools/workqueue-worker, shim, /shared/shim.sock]
-          readinessProbe:
-            exec: {command: [/tools/workqueue-worker, healthcheck]}
-            periodSeconds: 5
-          livenessProbe:
-            exec: {command: [/tools/workqueue-worker, healthcheck, live]}
-            timeoutSeconds: 10
-            failureThreshold: 6
-          securityContext:
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
-          resources:
             requests: {cpu: 100m, memory: 64Mi}
             limits: {memory: 256Mi}
           volumeMounts:
             - {name: tools, mountPath: /tools, readOnly: true}
-            - {name: shared, mountPath: /shared}
-            - {name: words, mountPath: /app, readOnly: true}
+            - {name: tokens, mountPath: /etc/workqueue, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
       volumes:
         - name: tools
           emptyDir: {}
-        - name: shared
+        - name: tmp
           emptyDir: {}
-        - name: words
-          configMap: {name: words}
         - name: tokens
-          secret: {secretName: workqueue}
+          secret:
+            secretName: workqueue
+            items: [{key: work-token, path: tokens}]

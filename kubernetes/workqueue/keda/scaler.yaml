@@ -13,7 +13,7 @@ spec:
       metadata:
         # `slots` is the value of --jobs in worker.yaml. For workers of a single stage, add its name: /scale/count
         # KEDA polls from its own namespace, so the URL includes the queue's namespace, which kustomization.yaml sets.
-        url: http://workqueue-worker.default.svc:8650/scale?slots=2
+        url: http://workqueue-worker.default.svc:8650/scale?slots=1
         valueLocation: desired
         targetValue: "1"
         authMode: bearer

@@ -22,7 +22,8 @@ spec:
         - name: workqueue-worker
           image: workqueue-worker:0.1.0
           # The example submits texts from the directory of a worker, so one must run.
-          args: [scale, --deployment=worker, --min=1, --max=4, --slots=2]
+          # --slots is the value of --jobs in worker.yaml.
+          args: [scale, --deployment=worker, --min=1, --max=4, --slots=1]
           env:
             - {name: WORKQUEUE_WORKER_URL, value: "http://workqueue-worker:8650"}
             - {name: WORKQUEUE_WORKER_TOKEN_FILE, value: /etc/workqueue/tokens}

@@ -1,4 +1,4 @@
-# The containers of kubernetes/workqueue, but without --jobs, so that the worker runs one command for each CPU.
+# The containers of kubernetes/workqueue/shim, but without --jobs, so that the worker runs one command for each CPU.
 
 mkdir texts shared started
 for i in $(seq 40); do seq $i 2000 > texts/$i; done
@@ -12,10 +12,10 @@ echo "stages: {job: {run: [sh, $PWD/job.sh], stdout: out, lease: 10m, publish: '
 box queue $(limits bases/workqueue-worker/workqueue-worker.yaml) workqueue-worker serve --config pipeline.yml > queue.log 2>&1 &
 ready 9651
 # Kubernetes sets no limit of processes for the commands.
-box shim $(limits workqueue/worker.yaml 3 | sed 's/[0-9]*$/max/') workqueue-worker shim $PWD/shared/shim.sock \
+box shim $(limits workqueue/shim/worker.yaml 3 | sed 's/[0-9]*$/max/') workqueue-worker shim $PWD/shared/shim.sock \
   --probe-addr 127.0.0.1:9751 --admin-addr 127.0.0.1:9752 > shim.log 2>&1 &
 ready 9751
-box worker $(limits workqueue/worker.yaml 2) workqueue-worker work --shim $PWD/shared/shim.sock --state $PWD/shared/state \
+box worker $(limits workqueue/shim/worker.yaml 2) workqueue-worker work --shim $PWD/shared/shim.sock --state $PWD/shared/state \
   --probe-addr 127.0.0.1:9851 --admin-addr 127.0.0.1:9852 > worker.log 2>&1 &
 check 'all items' 'done=40 dead=0' timeout 300 workqueue-worker submit --wait texts
 check "the commands have the host's huge pages" '^40$' sh -c "cat results/* | grep -c 'THP_enabled:.1'"

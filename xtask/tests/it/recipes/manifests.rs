@@ -58,12 +58,13 @@ fn pods_are_hardened_limited_and_watched() {
         for pod in pods(&recipe) {
             assert_eq!(pod["enableServiceLinks"], false, "{recipe}");
             let given = pod["terminationGracePeriodSeconds"].as_u64().unwrap_or(30);
-            assert!(given > GRACE_S, "{recipe}");
             let text = pod.to_string();
-            assert!(
-                !text.contains("_GRACE") && !text.contains("--grace"),
-                "adapt this test"
-            );
+            assert!(!text.contains("_GRACE"), "adapt this test");
+            let grace = text.split_once("--grace=").map_or(GRACE_S, |(_, rest)| {
+                let (seconds, _) = rest.split_once('s').expect("a unit");
+                seconds.parse().expect("seconds")
+            });
+            assert!(given > grace, "{recipe}");
 
             // Only root can read the log files of a node.
             let of_node = pod["volumes"].to_string().contains("hostPath");
@@ -262,7 +263,7 @@ fn keda_asks_the_queue_under_its_full_name() {
         .expect("a namespace");
     assert_eq!(
         scaler["spec"]["triggers"][0]["metadata"]["url"],
-        format!("http://workqueue-worker.{namespace}.svc:8650/scale")
+        format!("http://workqueue-worker.{namespace}.svc:8650/scale?slots=1")
     );
 }
 
