@@ -15,9 +15,10 @@ components: [patterns/kubernetes/components/metrics-adapter]
 configMapGenerator: [{name: report-metrics, files: [metrics-adapter.yml]}]
 ";
 
-/// Takes the place of the manual's image. The program sends one counter, and exits at once.
-const PROGRAM: &str = "command: [bash, -c, 'echo \"failed_rows:7|c\" >/dev/udp/127.0.0.1/8125'], \
-    securityContext: {runAsNonRoot: true, runAsUser: 1000, seccompProfile: {type: RuntimeDefault}, \
+const EVERY_MINUTE: (&str, &str) = ("0 * * * *", "* * * * *");
+/// A program that sends one counter, and exits at once.
+const COUNT: &str = "echo \"failed_rows:7|c\" >/dev/udp/127.0.0.1/8125";
+const RESTRICTED: &str = "securityContext: {runAsNonRoot: true, runAsUser: 1000, seccompProfile: {type: RuntimeDefault}, \
     allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}";
 
 #[test]
@@ -33,7 +34,7 @@ fn the_cron_job_recovers_from_a_typo_and_its_last_counter_reaches_prometheus() -
         command.current_dir(&dir);
         let _prometheus = Child::start(command);
 
-        apply_cron_job(namespace, "upd")?;
+        apply_cron_job(namespace, "upd", COUNT, &[EVERY_MINUTE, ("3000", "40")])?;
         until("a run to report the typo", || {
             let pods = namespace.pods("job-name")?;
             let mut statuses = pods.iter().flat_map(Pod::containers);
@@ -41,11 +42,13 @@ fn the_cron_job_recovers_from_a_typo_and_its_last_counter_reaches_prometheus() -
             Ok(())
         })?;
 
-        apply_cron_job(namespace, "udp")?;
+        apply_cron_job(namespace, "udp", COUNT, &[EVERY_MINUTE])?;
         wait_for_job(namespace, "Failed")?;
+        let query = block("promql", "failed_rows")?;
+        let query = query.trim().replace('[', "%5B").replace(']', "%5D");
         until("the counter in Prometheus", || {
-            let query = "/api/v1/query?query=last_over_time(failed_rows%5B1h%5D)";
-            let response: Value = serde_json::from_str(&http::get(address, query)?.text())?;
+            let response = http::get(address, &format!("/api/v1/query?query={query}"))?;
+            let response: Value = serde_json::from_str(&response.text())?;
             let value = &response["data"]["result"][0]["value"][1];
             ensure!(value == "7", "{response}");
             Ok(())
@@ -54,11 +57,50 @@ fn the_cron_job_recovers_from_a_typo_and_its_last_counter_reaches_prometheus() -
     })
 }
 
-/// Applies the manual's CronJob, to run every minute. `key` is the spelling of `udp` in the adapter's configuration.
-fn apply_cron_job(namespace: &Namespace, key: &str) -> Result<()> {
-    let cron_job = block("yaml", "kind: CronJob")?
-        .replace("0 * * * *", "* * * * *")
-        .replace("my-report", &format!("'{TOOLS_IMAGE}', {PROGRAM}"));
+#[test]
+fn neither_crashes_of_the_sidecar_nor_an_eviction_change_the_result() -> Result<()> {
+    kubernetes::test(|namespace| {
+        let program = "until [ -e /dev/shm/end ]; do sleep 0.2; done; sleep 2";
+        let suspended = ("  schedule:", "  suspend: true\n  schedule:");
+        apply_cron_job(namespace, "udp", program, &[suspended])?;
+        namespace.kubectl(&["create", "job", "run", "--from=cronjob/report"])?;
+        let mut pod = namespace.ready_pods("job-name", 1)?.remove(0);
+        for _ in 0..2 {
+            pod = namespace.kill(&pod, "metrics-adapter")?;
+        }
+
+        namespace.exec(&pod, "report", &["touch", "/dev/shm/end"])?;
+        until("the end of the program", || {
+            let pods = namespace.pods("job-name")?;
+            let state = &pods.first().context("no pod")?.container("report")?["state"];
+            ensure!(state["terminated"]["exitCode"] == 0, "{state}");
+            Ok(())
+        })?;
+        namespace.evict(&pod)?;
+
+        // A second pod would never end.
+        wait_for_job(namespace, "Complete")?;
+        let counts = "--output=jsonpath={.status.succeeded},{.status.failed}";
+        let counts = namespace.kubectl(&["get", "job", "run", counts])?;
+        ensure!(counts.trim() == "1,", "{counts}");
+        Ok(())
+    })
+}
+
+/// Applies the manual's CronJob with a shell command in place of its image, after replacing texts in it. `key` is the
+/// spelling of `udp` in the adapter's configuration.
+fn apply_cron_job(
+    namespace: &Namespace,
+    key: &str,
+    program: &str,
+    edits: &[(&str, &str)],
+) -> Result<()> {
+    let container = format!("'{TOOLS_IMAGE}', command: [bash, -c, '{program}'], {RESTRICTED}");
+    let mut cron_job = block("yaml", "kind: CronJob")?.replace("my-report", &container);
+    for (old, new) in edits {
+        ensure!(cron_job.contains(old), "the CronJob lacks {old}");
+        cron_job = cron_job.replace(old, new);
+    }
     let config = format!("inputs: [{{type: statsd, {key}: ':8125'}}]");
     namespace.apply_files(&[
         ("kustomization.yaml", KUSTOMIZATION),
