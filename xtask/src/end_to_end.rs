@@ -109,6 +109,7 @@ fn modules(images: &[String]) -> Result<Vec<String>> {
         modules.push(format!("images::{}", image.replace('-', "_")));
         modules.push(format!("manual::{}", image.replace('-', "_")));
         modules.push(format!("manual::breakages::{}", image.replace('-', "_")));
+        modules.push(format!("manual::procedures::{}", image.replace('-', "_")));
         let recipes = recipes_of(image)?.into_iter();
         modules.extend(recipes.map(|recipe| format!("{}::", recipe.replace('-', "_"))));
     }

@@ -1,6 +1,6 @@
 //! Replaces a shard by editing its address.
 
-mod manual;
+mod retries;
 
 use std::fs;
 

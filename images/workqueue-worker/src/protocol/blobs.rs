@@ -58,6 +58,6 @@ fn remedy_for_missing(key: &str) -> &'static str {
     } else if key.starts_with(LOGS) {
         ""
     } else {
-        "; to recompute it, submit its input with --again"
+        "; to recompute it, repeat the whole `submit`, with all its inputs, and add --again"
     }
 }

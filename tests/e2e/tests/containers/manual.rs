@@ -5,12 +5,12 @@ mod compose_guide;
 mod page;
 mod placeholders;
 mod pods;
+mod procedures;
 mod reader;
 
 use anyhow::{Result, ensure};
 
 use self::reader::Reader;
-use crate::images::main_container;
 
 const GUIDE: &str = "docs/compose.md";
 const POD_GUIDE: &str = "docs/fragments.md";
@@ -231,50 +231,4 @@ fn workqueue_worker_readme() -> Result<()> {
 #[test]
 fn workqueue_worker_quickstart() -> Result<()> {
     after("docs/workqueue-worker/quickstart.md").map(drop)
-}
-
-#[test]
-fn workqueue_worker_on_several_hosts() -> Result<()> {
-    const PAGE: &str = "docs/workqueue-worker/several-hosts.md";
-    let reader = Reader::new()?;
-    reader.save_files_of(PAGE)?;
-    let store = main_container("SEAWEEDFS_IMAGE", "chrislusf/seaweedfs:4.48");
-    let files = e2e::root().join("compose/log-saver");
-    reader.run(&format!(
-        "printf '%s\\n' AWS_ENDPOINT_URL=http://store:8333 AWS_ACCESS_KEY_ID=any AWS_SECRET_ACCESS_KEY=any > s3.env
-         echo 'services: {{store: {{image: \"{store}\", volumes: [\"{}:/etc/store:ro\"], ports: [\"127.0.0.1:8080:8888\"],
-           entrypoint: [weed, server, -ip=127.0.0.1, -ip.bind=0.0.0.0, -dir=/tmp, -volume.max=20,
-           -master.telemetry=false, -filer, -s3, -s3.config=/etc/store/identities.json]}}}}' > compose.override.yml
-         docker compose up -d store",
-        files.display()
-    ))?;
-    // The store shows its buckets as directories on this port.
-    let bucket = "localhost:8080/buckets/my-bucket";
-    for (name, text) in [("a.txt", "One fish, two Fish"), ("b.txt", "red")] {
-        let upload =
-            format!("echo {text} | curl -sf -o /dev/null -T - {bucket}/texts/{name} && echo saved");
-        reader.wait_for(&upload, "saved")?;
-    }
-
-    reader.follow(PAGE)?;
-    let report = reader.run(&format!("curl -sf {bucket}/results/report.txt"))?;
-    ensure!(
-        report == "./a.txt:3 different words\n./b.txt:1 different words\n",
-        "{report}"
-    );
-
-    // The backup has the first two texts. A third one is newer, and large enough for a blob.
-    reader.run(&format!(
-        "yes blue | head -n 9000 | curl -sf -o /dev/null -T - {bucket}/texts/c.txt"
-    ))?;
-    for command in ["submit --wait", "appendonly.aof"] {
-        let output = reader.run(&reader.commands_with(PAGE, command)?)?;
-        ensure!(output.contains("new=1 known=2"), "{output}");
-        let longer_report = reader.run(&format!("curl -sf {bucket}/results/report.txt"))?;
-        ensure!(
-            longer_report == format!("{report}./c.txt:1 different words\n"),
-            "{longer_report}"
-        );
-    }
-    Ok(())
 }

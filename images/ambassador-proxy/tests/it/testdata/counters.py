@@ -1,19 +1,21 @@
-"""Increments keys with redis-py's defaults, until a line arrives. Arguments: the port, and one key for each client."""
+"""Increments keys with redis-py's defaults, until a line arrives. Arguments: the URL, and one key for each client."""
 
 import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import urlsplit
 
 import redis
 
-port, *keys = sys.argv[1:]
+url, *keys = sys.argv[1:]
 started = threading.Barrier(len(keys) + 1, timeout=60)
 stopping = threading.Event()
 
 
 def count(key):
-    client = redis.Redis("127.0.0.1", int(port))
+    address = urlsplit(url)
+    client = redis.Redis(address.hostname, address.port, password=address.password)
     client.incr(key)
     confirmed = 1
     started.wait()

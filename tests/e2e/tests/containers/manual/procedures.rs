@@ -1,0 +1,6 @@
+//! Follows the manual's procedures that change or delete data, restarts everything, and checks the data again.
+//!
+//! docs/contributing/testing.md lists all such procedures with their tests.
+
+mod ambassador_proxy;
+mod workqueue_worker;
