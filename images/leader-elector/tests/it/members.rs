@@ -20,6 +20,13 @@ fn ctl_text(member: &Member, words: &[&str]) -> String {
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
+/// A graceful stop would release the lease.
+fn restart(group: &mut Group, number: usize) {
+    group.kill(number);
+    group.launch(number);
+    group.introduce();
+}
+
 /// Runs the manual's block with this command.
 fn run_printed(member: &Member, command: &str) -> anyhow::Result<()> {
     let mut examples = examples_of_page("docs/leader-elector/members.md").into_iter();
@@ -73,6 +80,11 @@ fn a_lease_survives_a_replacement_and_shrinking_to_one_member() {
 
     await_voters(group.member(0), 1);
     until("a renewal", || group.member(0).renew(&lease).0 == 200);
+
+    restart(&mut group, 0);
+    until("a renewal after the restart", || {
+        group.member(0).renew(&lease).0 == 200
+    });
 }
 
 #[test]
@@ -114,7 +126,10 @@ fn frozen_members_are_named_and_must_be_stopped_before_a_recovery() {
         ctl_text(group.member(0), &["status"]).contains("ctl recover")
     });
     repeat_printed(group.member(0), "ctl recover");
-    group.member(0).acquire("{}");
+    let lease = group.member(0).acquire(r#"{"ttl_ms":600000}"#);
+
+    restart(&mut group, 0);
+    until("a renewal", || group.member(0).renew(&lease).0 == 200);
 }
 
 #[test]

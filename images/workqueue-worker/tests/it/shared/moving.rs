@@ -36,7 +36,7 @@ fn export_seven_items(served: &Served) -> serde_json::Value {
 
 #[test]
 fn a_queue_moves_from_files_to_redis_and_back() {
-    let redis = Redis::start(&[]);
+    let mut redis = Redis::start(&["--appendonly", "yes", "--appendfsync", "always"]);
     let served = Served::new(COPY);
     let items = export_seven_items(&served);
 
@@ -67,8 +67,13 @@ fn a_queue_moves_from_files_to_redis_and_back() {
 
     let refusal = transfer(&served, "import", "first", &redis.url());
     assert!(stderr(&refusal).contains("is not empty"), "{refusal:?}");
-    let _queue = served.start("serve", "new", &[]);
-    assert_eq!(served.get("items"), items);
+    redis.restart();
+    for (state, flags) in [("on-redis", &["--store", &redis.url()][..]), ("new", &[])] {
+        let mut queue = served.start("serve", state, flags);
+        assert_eq!(served.get("items"), items);
+        queue.signal(Signal::SIGTERM);
+        queue.end();
+    }
 }
 
 #[test]

@@ -356,6 +356,8 @@ fn restore() -> Result<()> {
 
             it.run("docker exec -i demo-staging-1 /metrics-adapter ctl state restore - < backup")?;
             check_staging(it, sales)?;
+            it.run("docker compose restart staging")?;
+            check_staging(it, sales)?;
             check_unharmed(it)
         },
     )

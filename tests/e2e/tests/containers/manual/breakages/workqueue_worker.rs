@@ -391,6 +391,16 @@ fn restore() -> Result<()> {
 
             start(it)?;
             check_batch(it, "texts")?;
+
+            for project in [".", "../demo-copy"] {
+                it.run(&format!(
+                    "cd {project}; docker compose restart queue worker"
+                ))?;
+                it.reader.wait_for(
+                    &format!("cd {project}; docker compose exec -T queue /workqueue-worker status"),
+                    &format!("pack: ... done={BATCH_FILES} ..."),
+                )?;
+            }
             check_each_ran_once(it, 1)
         },
     )
