@@ -1,4 +1,4 @@
-//! What the lookups of one name have found so far.
+//! The results of the lookups of one name.
 
 use std::io;
 use std::net::SocketAddr;
