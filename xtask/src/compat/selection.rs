@@ -1,7 +1,7 @@
 //! Chooses the released tests that say something about today's binaries. Review the list after each release.
 
-/// The generated tables of the old manual cannot list today's flags.
-const OF_THE_MANUAL: &str = "test(/::readme_is_fresh$/)";
+/// The old manual's generated tables and the old lists of settings with a URL cannot have today's flags.
+const OF_OLD_LISTS: &str = "test(/::(readme_is_fresh|every_url_setting_is_listed)$/)";
 
 /// Filtersets of the tests that start no binary of ours. They link the released libraries, or read the old manual.
 const WITHOUT_A_BINARY: &[&str] = &[
@@ -20,5 +20,5 @@ const WITHOUT_A_BINARY: &[&str] = &[
 
 /// The filterset of nextest for the tests to run.
 pub(super) fn filterset() -> String {
-    format!("not ({OF_THE_MANUAL} | {})", WITHOUT_A_BINARY.join(" | "))
+    format!("not ({OF_OLD_LISTS} | {})", WITHOUT_A_BINARY.join(" | "))
 }
