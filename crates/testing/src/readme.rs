@@ -109,7 +109,7 @@ impl Example {
     pub fn needs_container(&self) -> bool {
         self.commands
             .lines()
-            .any(|line| line.trim_start().starts_with("docker "))
+            .any(|line| line.trim_start().starts_with("docker ") || line.contains("{ docker "))
     }
 
     /// Replaces texts in the commands and in the expected output, such as the fixed ports of a README by
