@@ -59,7 +59,7 @@ impl Target {
     }
 
     /// The directory of the target's own `libc6-dev`, if Debian's multiarch has installed it beside that of this machine.
-    /// That package gets security updates, whereas the cross compiler's copy of glibc does not.
+    /// Debian gives `libc6-dev` security updates, but not the cross compiler's copy of glibc.
     pub(crate) fn multiarch_dir(&self) -> Option<PathBuf> {
         let dir = PathBuf::from(format!("/usr/lib/{}-linux-gnu", self.arch));
         (!self.is_this_machine() && dir.join("libc.a").exists()).then_some(dir)
