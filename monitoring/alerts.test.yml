@@ -38,6 +38,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="LeaderElectorNoLeader",job="leaderless"}', value: 1}
 
+  - name: a failed run fires at once, whichever instance leads
+    interval: 1m
+    input_series:
+      - {series: 'leader_elector_job_failing{job="failed",instance="0",election="backup"}', values: 0x4 1 0x25}
+      - {series: 'leader_elector_job_failing{job="failed",instance="1",election="backup"}', values: 0x30}
+      - {series: 'leader_elector_job_failing{job="healthy",instance="2",election="backup"}', values: 0x30}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="LeaderElectorJobFailed",job="failed"}', value: 1}
+
   - name: one member that has met a second group fires at once
     interval: 1m
     input_series:

@@ -40,6 +40,13 @@ groups:
           summary: The Raft cluster of {{ $labels.job }} has an unreachable voter.
           runbook_url: docs/alerts.md#leaderelectorvoterdown
 
+      - alert: LeaderElectorJobFailed
+        expr: max by (namespace, job, election) (leader_elector_job_failing) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: The last run of the scheduled job {{ $labels.election }} of {{ $labels.job }} has failed.
+          runbook_url: docs/alerts.md#leaderelectorjobfailed
+
       - alert: LeaderElectorSplitBrain
         expr: max by (namespace, job) (leader_elector_group_conflict) == 1
         labels: {severity: critical}

@@ -41,6 +41,7 @@ pub use operator_tools::api::RELOAD;
 pub use operator_tools::inspect::{HELPER_ARGUMENT, was_helper};
 pub use operator_tools::{
     API_VERSION, Progress, Wrapped, ctl, facts, healthcheck, outcomes, pod, pod_page, published,
+    volumes,
 };
 pub use processes::{machine_memory_bytes, memory_bytes};
 pub use resource_limits::{blocking, huge_pages};

@@ -12,6 +12,9 @@
 //! connection to which a lease is bound.
 
 mod candidacy;
+mod exec_metadata;
+mod followers;
+mod jobs;
 mod leases;
 mod loss;
 mod observer;
@@ -38,12 +41,15 @@ use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
 pub use candidacy::Candidacy;
+pub(crate) use exec_metadata::{ExecMetadata, JobIdentity, SHARED_ELECTION_REMEDY};
+pub(crate) use followers::Followers;
+pub(crate) use jobs::{Incident, JobReport, Jobs, RunCounts};
 pub use leases::{
     Confirmation, DEADLINE_TENTHS, HeldLease, LeaseCheck, Leases, Loss, Withdrawal, deadline,
 };
 pub use loss::{Action, ActionError};
 pub use observer::ObservedElection;
-pub(crate) use setbacks::{ExecMetadata, Setbacks};
+pub(crate) use setbacks::Setbacks;
 pub use transfer::{Transfer, TransferError, TransferRefusal, TransferStart};
 
 use crate::backend::{AcquireLog, Backend, Claim, Consistency, Failure, Grant, Lease};
@@ -107,6 +113,8 @@ pub struct Agent {
     observers: Observers,
     counters: Counters,
     setbacks: Setbacks,
+    jobs: Jobs,
+    followers: Followers,
     acquire_log: Arc<AcquireLog>,
     /// Wakes the task that watches the deadlines, because a new lease may have an earlier one.
     new_deadline: Notify,
@@ -138,6 +146,8 @@ impl Agent {
             observers: Observers::default(),
             counters: Counters::default(),
             setbacks: Setbacks::default(),
+            jobs: Jobs::default(),
+            followers: Followers::default(),
             new_deadline: Notify::new(),
             broken_until: AtomicBoottime::default(),
             stopping: watch::Sender::new(false),
@@ -204,6 +214,16 @@ impl Agent {
     /// Lost leases and crashed commands, for the status.
     pub(crate) fn setbacks(&self) -> &Setbacks {
         &self.setbacks
+    }
+
+    /// The results of scheduled jobs.
+    pub(crate) fn jobs(&self) -> &Jobs {
+        &self.jobs
+    }
+
+    /// The `exec` processes that wait at this sidecar.
+    pub(crate) fn followers(&self) -> &Followers {
+        &self.followers
     }
 
     /// Tracks tasks that continue after their request.
@@ -382,6 +402,11 @@ impl Agent {
     #[must_use]
     pub fn held_lease(&self, election: &str) -> Option<HeldLease> {
         self.leases().held_lease(Boottime::now(), election).cloned()
+    }
+
+    /// The token of [`Agent::held_lease`].
+    pub(crate) fn held_token(&self, election: &str) -> Option<FencingToken> {
+        Some(self.held_lease(election)?.lease.token)
     }
 
     /// Replaces token 0, which stands for any token of the session, by the token of the lease that

@@ -257,4 +257,5 @@ pub fn parse_any(bytes: &[u8]) {
     let _ = parse::<ResignBody>(bytes).map(|body| body.check("e"));
     let _ = parse::<CheckBody>(bytes);
     let _ = parse::<exec::FailureBody>(bytes);
+    let _ = parse::<crate::agent::JobReport>(bytes);
 }

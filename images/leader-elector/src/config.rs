@@ -37,7 +37,7 @@ use crate::ctl::CtlCommand;
 pub use args::{Args, BackendKind, Mode};
 use args::{OnLost, Storage};
 pub use backend::BackendConfig;
-pub(crate) use exec::ExecConfig;
+pub(crate) use exec::{ArbiterConfig, ExecConfig, SidecarConfig};
 pub use label::LabelConfig;
 pub use original::translate;
 pub use raft::{DiscoveryConfig, PeerAuth, PeerConfig, RaftConfig, TlsFiles};

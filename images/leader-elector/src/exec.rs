@@ -1,12 +1,17 @@
 //! `leader-elector exec`: runs a command only while this instance leads.
 //!
-//! This process requests the lease from the [`sidecar`] and renews it. For each lease it starts a [`supervisor`], which
-//! starts the command. Both processes know the [`deadlines`] and adopt orphans, so each of them can terminate all
-//! processes of the command when the other one is killed or frozen.
+//! This process gets its [`leadership`] from the [`arbiter`]: a lease of the [`sidecar`], or a [`lock`]. It then starts
+//! a [`supervisor`], which starts the command: at once, or at each due time of a [`job`]. Both processes know the
+//! [`deadlines`] and adopt orphans, so each of them can terminate all processes of the command when the other one is
+//! killed or frozen.
 
+mod arbiter;
 mod channel;
 mod deadlines;
+mod job;
+mod leadership;
 mod living_leader;
+mod lock;
 mod long_poll;
 mod network;
 pub(crate) mod probe;
@@ -19,7 +24,6 @@ pub(crate) mod supervisor;
 mod term;
 
 use std::convert::Infallible;
-use std::io;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::process::ExitCode;
@@ -27,30 +31,32 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use management::{Builder, LoggedReasons, SharedArgs, blocking, logging};
-use rustix::process::{WaitOptions, getpid, set_child_subreaper, wait};
-use tokio::time::sleep;
+use reqwest::RequestBuilder;
+use rustix::process::{getpid, set_child_subreaper};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::IMAGE;
 use crate::config::ExecConfig;
+use arbiter::{Arbiter, RETRY_PAUSE};
+use job::Job;
+use leadership::Leadership;
+use living_leader::LeaderWatch;
 use network::NetworkWatch;
 use program::StartFailure;
 use reports::Reports;
-use sidecar::{Lease, RequestError, Sidecar};
+use sidecar::{Lease, Sidecar};
 pub(crate) use signals::EarlySignal;
-use signals::{Event, Signals};
-use state_file::{Role, StateFile};
+use signals::Signals;
+use state_file::{PublishedState, Role, StateFile};
 use term::{Outcome, Term};
 
 /// Exit code after a lost lease: `EX_TEMPFAIL` of sysexits.h.
 const LEASE_LOST: u8 = 75;
 /// Exit code after a lost network, as in all images.
 const NETWORK_LOST: u8 = 1;
-/// Exit code if the sidecar refuses the request, as for any wrong configuration.
+/// Exit code if the sidecar refuses the request or the lock is unusable, as for any wrong configuration.
 const REFUSED: u8 = 2;
-/// Pause before the next request for a lease, after a failure or a loss.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// Runs the subcommand, and returns the exit code of this process.
 pub(crate) fn main(
@@ -85,65 +91,72 @@ fn adopt_orphans() -> Result<()> {
     )
 }
 
-/// Runs the command once for each lease, until it exits by itself or this process must exit.
+/// Leads again and again, until the command exits by itself or this process must exit.
 async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
-    let sidecar = Sidecar::new(config)?;
+    let arbiter = Arbiter::new(config)?;
+    let sidecar = arbiter.sidecar();
     let mut reports = Reports::default();
     if let Err(failure) = program::check(config) {
         let exit_code = report(failure);
-        reports
-            .send(sidecar.failure_report(None, Some(exit_code)))
-            .await;
+        if let Some(sidecar) = sidecar {
+            let request = sidecar.failure_report(None, Some(exit_code));
+            reports.send([request]).await;
+        }
         return Ok(exit_code);
     }
 
     adopt_orphans()?;
     let mut signals = Signals::new().context("exec cannot listen for signals such as SIGTERM")?;
     let mut network = NetworkWatch::new(shared);
-    let state = claim_state_file(config)?;
-    let publish = |role| {
-        if let Some(state) = &state {
-            warn_if_unwritten(state.set(role));
-        }
-    };
-    let mut state_of_newcomer = state.as_ref();
+    let state = PublishedState(claim_state_file(config)?);
+    let schedule = config.schedule.as_ref();
+    let mut job = schedule.map(|schedule| Job::new(config, schedule, &state));
+    let mut state_of_newcomer = Some(&state);
     let mut pause = Duration::ZERO;
     loop {
         let result = tokio::select! {
-            result = campaign(&sidecar, pause, &mut signals, &mut network) => result?,
-            never = publish_living_leader(&sidecar, state_of_newcomer.take()) => match never {},
+            biased;
+            result = campaign(config, &arbiter, pause, &mut signals, &mut network) => result?,
+            never = stand_by(sidecar, job.as_mut(), state_of_newcomer.take()) => match never {},
         };
-        let lease = match result {
-            ControlFlow::Continue(lease) => lease,
+        let leadership = match result {
+            ControlFlow::Continue(leadership) => leadership,
             ControlFlow::Break(exit_code) => return Ok(exit_code),
         };
 
-        publish(Role::Leading);
-        let outcome = match Term::start(config, &lease) {
-            Ok(term) => term.run(&sidecar, &lease, &mut signals, &mut network).await,
-            Err(error) => Err(error),
+        state.set_role(Role::Leading);
+        let work = async {
+            match &mut job {
+                Some(job) => {
+                    job.lead(&leadership, sidecar, &mut signals, &mut network)
+                        .await
+                }
+                None => run_command(config, &leadership, &mut signals, &mut network).await,
+            }
+        };
+        let outcome = tokio::select! {
+            outcome = work => outcome,
+            never = leadership.keep() => match never {},
         };
         if matches!(outcome, Ok(Outcome::Lost | Outcome::Ended(0))) {
-            publish(Role::Waiting);
+            state.set_role(Role::Waiting);
         }
-        // The report comes first, because a sidecar that shuts down waits only for the resignation.
-        match &outcome {
-            Ok(Outcome::Ended(_)) => {}
-            Ok(
-                Outcome::Crashed(exit_code) | Outcome::NotStarted(StartFailure { exit_code, .. }),
-            ) => {
-                let request = sidecar.failure_report(Some(&lease), Some(*exit_code));
-                reports.send(request).await;
-            }
-            Ok(Outcome::Lost) | Err(_) => {
-                let request = sidecar.failure_report(Some(&lease), None);
-                reports.send(request).await;
-            }
+
+        // The reports come first, because a sidecar that shuts down waits only for the resignation.
+        if let Some((sidecar, lease)) = sidecar.zip(leadership.lease()) {
+            let job_report = job.as_ref().map(|job| job.report(sidecar, lease));
+            let failure_report = failure_report(sidecar, lease, &outcome);
+            reports
+                .send(job_report.into_iter().chain(failure_report))
+                .await;
         }
         // No process of the command is left, so the next leader need not wait for the deadline.
-        sidecar.resign(&lease).await;
+        if job.as_ref().is_none_or(Job::may_resign) {
+            leadership.release().await;
+        }
 
         match outcome? {
+            Outcome::Ended(exit_code) if job.is_some() => return Ok(exit_code),
             Outcome::Ended(exit_code) | Outcome::Crashed(exit_code) => {
                 info!(exit_code, "the command exited");
                 return Ok(exit_code);
@@ -164,20 +177,57 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
     }
 }
 
-/// Lets `probe --ready` pass as soon as another instance has proved that it leads.
-async fn publish_living_leader(sidecar: &Sidecar<'_>, state: Option<&StateFile>) -> Infallible {
-    if let Some(state) = state {
-        living_leader::wait_for(sidecar).await;
-        warn_if_unwritten(state.note_living_leader());
-        info!("another instance holds the lease; standing by");
-    }
-    std::future::pending().await
+/// Runs a command without a schedule.
+async fn run_command(
+    config: &ExecConfig,
+    leadership: &Leadership<'_>,
+    signals: &mut Signals,
+    network: &mut NetworkWatch,
+) -> Result<Outcome> {
+    let term = Term::start(config, leadership)?;
+    let lease = leadership.lease();
+    info!(
+        election = lease.map(|lease| lease.election.as_str()),
+        token = lease.map(|lease| lease.token.0),
+        "this instance leads; starting the command"
+    );
+    term.run(leadership, signals, network).await
 }
 
-fn warn_if_unwritten(result: io::Result<()>) {
-    if let Err(error) = result {
-        warn!(%error, "writing the state file failed, so `probe` may give a wrong result");
+/// The report of a crash or of a lost lease, if the outcome is one of them.
+fn failure_report(
+    sidecar: &Sidecar<'_>,
+    lease: &Lease,
+    outcome: &Result<Outcome>,
+) -> Option<RequestBuilder> {
+    let exit_code = match outcome {
+        Ok(Outcome::Ended(_)) => return None,
+        Ok(Outcome::Crashed(exit_code) | Outcome::NotStarted(StartFailure { exit_code, .. })) => {
+            Some(*exit_code)
+        }
+        Ok(Outcome::Lost) | Err(_) => None,
+    };
+    Some(sidecar.failure_report(Some(lease), exit_code))
+}
+
+/// Watches the other instance that leads. A new process is ready as soon as that instance has proved to be alive.
+async fn stand_by(
+    sidecar: Option<&Sidecar<'_>>,
+    job: Option<&mut Job<'_>>,
+    state_of_newcomer: Option<&PublishedState>,
+) -> Infallible {
+    match (sidecar, job, state_of_newcomer) {
+        (Some(sidecar), Some(job), state) => return job.stand_by(sidecar, state).await,
+        (Some(sidecar), None, Some(state)) => {
+            LeaderWatch::default().wait_for_renewal(sidecar).await;
+            living_leader::announce(state);
+            living_leader::compare_jobs(sidecar, &mut LoggedReasons::default()).await;
+        }
+        // The kernel releases the lock of an instance that has died.
+        (None, _, Some(state)) => state.note_living_leader(),
+        (_, _, None) => {}
     }
+    std::future::pending().await
 }
 
 /// Only `probe` needs the file, so the default one is optional.
@@ -194,21 +244,22 @@ fn claim_state_file(config: &ExecConfig) -> Result<Option<StateFile>> {
     Ok(Some(state))
 }
 
-/// Waits for the lease. If this process must exit first, returns the exit code and leaves no lease behind.
-async fn campaign(
-    sidecar: &Sidecar<'_>,
+/// Waits for leadership. If this process must exit first, returns the exit code and leaves no lease behind.
+async fn campaign<'a>(
+    config: &ExecConfig,
+    arbiter: &'a Arbiter<'_>,
     pause: Duration,
     signals: &mut Signals,
     network: &mut NetworkWatch,
-) -> Result<ControlFlow<u8, Lease>> {
+) -> Result<ControlFlow<u8, Leadership<'a>>> {
     let cancel = CancellationToken::new();
-    let mut candidacy = pin!(wait_for_lease(sidecar, pause, &cancel));
+    let mut candidacy = pin!(arbiter.acquire(pause, config.kill_after, &cancel));
     let exit_code = tokio::select! {
         biased;
-        exit_code = wait_for_stop(signals) => exit_code,
+        exit_code = signals.next_stop() => exit_code,
         () = network.lost() => Ok(NETWORK_LOST),
         result = &mut candidacy => match result {
-            Ok(lease) => return Ok(ControlFlow::Continue(lease)),
+            Ok(leadership) => return Ok(ControlFlow::Continue(leadership)),
             Err(refusal) => {
                 logging::log_fatal_error(IMAGE.name, &refusal);
                 return Ok(ControlFlow::Break(REFUSED));
@@ -217,58 +268,10 @@ async fn campaign(
     };
 
     cancel.cancel();
-    if let Ok(lease) = candidacy.await {
-        sidecar.resign(&lease).await;
+    if let Ok(leadership) = candidacy.await {
+        leadership.release().await;
     }
-    exit_code.map(ControlFlow::Break)
-}
-
-/// Waits for a signal that terminates this process while no command runs, and returns the exit code.
-async fn wait_for_stop(signals: &mut Signals) -> Result<u8> {
-    loop {
-        // PID 1 of a container inherits all orphans.
-        while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
-        if let Event::Signal(signal) = signals.next().await?
-            && signal.is_stop_request
-        {
-            return Ok(program::exit_code_of_signal(signal.number));
-        }
-    }
-}
-
-/// Requests the lease after `pause`, until the sidecar grants it. Fails if the sidecar never will, or after `cancel`.
-async fn wait_for_lease(
-    sidecar: &Sidecar<'_>,
-    mut pause: Duration,
-    cancel: &CancellationToken,
-) -> Result<Lease> {
-    info!(sidecar = sidecar.address(), "waiting for the lease");
-    let mut logged_reasons = LoggedReasons::default();
-    loop {
-        cancel.run_until_cancelled(sleep(pause)).await;
-        pause = RETRY_PAUSE;
-        match sidecar.acquire(cancel).await {
-            Ok(lease) => return Ok(lease),
-            Err(error) if cancel.is_cancelled() => return Err(error.into()),
-            Err(RequestError::Held) => {}
-            Err(RequestError::Refused(reason)) => {
-                anyhow::bail!(
-                    "the command is not started: the leader-elector at {} refused the request \
-                     for a lease: {reason}",
-                    sidecar.address()
-                )
-            }
-            Err(error) => {
-                let reason = error.to_string();
-                if logged_reasons.is_new(&reason) {
-                    warn!(
-                        reason,
-                        "failed to acquire the lease from the sidecar; retrying"
-                    );
-                }
-            }
-        }
-    }
+    Ok(ControlFlow::Break(exit_code?))
 }
 
 /// Reports why the command cannot be started, and returns the exit code.

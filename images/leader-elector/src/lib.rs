@@ -17,6 +17,7 @@
 //! - `leader_label`: the label on the leader's pod
 //! - [`api`]: the HTTP API
 //! - `exec`: a client of the API that runs a command while it leads
+//! - [`schedule`]: when `exec --schedule` starts its command
 //! - [`app`]: starts all of them
 
 #![expect(
@@ -43,6 +44,7 @@ mod leader_label;
 pub mod api;
 mod ctl;
 mod exec;
+pub mod schedule;
 
 mod metrics;
 

@@ -1,7 +1,7 @@
 //! The metrics of the sidecar.
 //!
-//! Elections are labels only if `--election` names them. An application can use any number of other
-//! elections, which would create too many series.
+//! Elections are labels only if `--election` names them, or if they have a scheduled job. An application can use any
+//! number of other elections, which would create too many series.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use management::{Families, Metric, Traffic, TrafficKind, TrafficSource};
 use raft_leases::{Boottime, FencingToken, MemberId};
 
-use crate::agent::{Agent, AgentConfig, HeldLease};
+use crate::agent::{Agent, AgentConfig, HeldLease, JobReport};
 use crate::api::{Api, ApiConfig};
 use crate::backend::single::Single;
 use crate::driver::Shared;
@@ -48,6 +48,7 @@ pub(crate) fn declared() -> Vec<Metric> {
 /// Reads the current values of all metrics.
 pub(crate) fn read(parts: &Parts, families: &mut Families) {
     parts.leases(families);
+    parts.jobs(families);
     parts.requests(families);
     if let Some(group) = &parts.group {
         group.read(families);
@@ -61,6 +62,12 @@ fn parts_without_values() -> Parts {
         ..AgentConfig::default()
     };
     let agent = Agent::new(Single::new("".into(), FencingToken::UNSET), config);
+    let report = JobReport {
+        last_success_unix_s: Some(0),
+        ..JobReport::default()
+    };
+    // An empty report is within all limits.
+    let _ = agent.jobs().note(report, Boottime::default());
     let api = Api::new(Arc::clone(&agent), ApiConfig::default());
     let shared = Arc::new(Shared::new("".into(), MemberId::NONE));
     let group = Some(GroupParts {
@@ -150,6 +157,36 @@ impl Parts {
             "leader_elector_renewal_duration_seconds",
             "Latency of lease renewals, including failed ones",
             &agent.renewal_latency,
+        );
+    }
+
+    fn jobs(&self, all: &mut Families) {
+        let jobs = self.agent.jobs().all();
+        all.counters(
+            "leader_elector_job_runs_total",
+            &["election", "result"],
+            "Due times of `exec --schedule`, by result: `succeeded`, `failed` or `skipped`",
+            jobs.iter().flat_map(|(name, job)| {
+                [
+                    ([&**name, "succeeded"], job.runs.succeeded),
+                    ([&**name, "failed"], job.runs.failed),
+                    ([&**name, "skipped"], job.runs.skipped),
+                ]
+            }),
+        );
+        all.gauges(
+            "leader_elector_job_last_success_timestamp_seconds",
+            &["election"],
+            "Unix time at which the last successful run of a scheduled job ended; missing until one has",
+            jobs.iter()
+                .filter_map(|(name, job)| Some(([&**name], job.last_success_unix_s? as f64))),
+        );
+        all.gauges(
+            "leader_elector_job_failing",
+            &["election"],
+            "1 while a scheduled job leads through this sidecar and its last run has failed, otherwise 0",
+            jobs.iter()
+                .map(|(name, job)| ([&**name], job.is_failing(self.agent.held_token(name)))),
         );
     }
 

@@ -98,6 +98,7 @@ pub(super) const TESTS: &[Package] = &[
     package("ruby-redis", Succeeds("ruby", &["-e", "require 'redis'"])),
     // The tools that the images replace, as references.
     program("catatonit"),
+    program("cron"),
     program("dumb-init"),
     program("nutcracker"),
     program("parallel"),
@@ -120,6 +121,7 @@ pub(super) const TESTS: &[Package] = &[
     program("zstd"),
     // Utilities.
     program("curl"),
+    program("faketime"),
     program("git"),
     package("iproute2", Program("ip")),
     program("jq"),

@@ -80,6 +80,7 @@ impl Agent {
             }
         }
 
+        let _follower = self.followers.add(&election, acquire.metadata.as_deref());
         let mut stopping = self.stopping();
         let mut attempt = Attempt {
             agent: Arc::clone(self),

@@ -7,9 +7,6 @@ use management::facts::{Facts, event_lifetime};
 use management::outcomes::{Outcomes, Setback};
 use parking_lot::Mutex;
 use raft_leases::FencingToken;
-use serde::{Deserialize, Serialize};
-
-use crate::backend::Lease;
 
 /// Maximum number of leases whose end is remembered.
 const ENDED_MAX: usize = 1024;
@@ -18,13 +15,6 @@ const LOSS_REMEDY: &str = "fix the cause that another finding names, if any; oth
                            outlasts longer stalls";
 const CRASH_REMEDY: &str = "read the command's last output in the log of that container";
 
-/// The metadata that `exec` attaches to its lease.
-#[derive(Deserialize, Serialize)]
-pub(crate) struct ExecMetadata {
-    /// The name of the pod, or the host name of the container.
-    pub(crate) exec_container: String,
-}
-
 /// The recent interruptions of the leaders' work.
 pub(crate) struct Setbacks {
     losses: Outcomes,
@@ -32,18 +22,6 @@ pub(crate) struct Setbacks {
     /// Leases whose end is accounted for. Both the sidecar and `exec` may notice one end, and reports are retried.
     ended: Mutex<VecDeque<(Arc<str>, FencingToken)>>,
 }
-
-// === impl ExecMetadata ===
-
-impl ExecMetadata {
-    /// The container that holds a lease, if `exec` has acquired it.
-    pub(crate) fn container_of(lease: &Lease) -> Option<String> {
-        let metadata: Self = serde_json::from_str(lease.metadata.as_deref()?).ok()?;
-        Some(metadata.exec_container.escape_debug().to_string())
-    }
-}
-
-// === impl Setbacks ===
 
 impl Default for Setbacks {
     fn default() -> Self {

@@ -27,6 +27,8 @@ pub(super) enum Call {
     Expiry,
     /// `POST /v1/exec/failures`.
     ReportFailure,
+    /// `POST /v1/exec/runs`.
+    ReportRuns,
     /// `GET /`, as in the Kubernetes leader-elector.
     Name,
     /// `GET /isLeader`, as in the Kubernetes leader-elector.

@@ -1,4 +1,4 @@
-//! The calls with which `exec` looks for a living leader, and reports that its command was interrupted.
+//! The calls with which `exec` looks for a living leader, and reports interruptions and scheduled runs.
 
 use std::sync::{Arc, LazyLock};
 
@@ -14,6 +14,7 @@ use super::body::{self, ok};
 use super::problem::Problem;
 use super::request::{BODY_BYTES_MAX, parse};
 use super::route::parameter;
+use crate::agent::JobReport;
 use crate::backend::Expiry;
 use crate::names::is_name;
 
@@ -34,6 +35,8 @@ pub(crate) struct Countdown {
 #[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct LeaseExpiry {
+    /// The name of the election. Older sidecars leave it out.
+    pub(crate) election: Option<String>,
     /// Null if the election has no leader.
     pub(crate) countdown: Option<Countdown>,
 }
@@ -80,7 +83,10 @@ impl Api {
             remaining_ms_min: millis(expiry.remaining_min),
             remaining_ms_max: millis(expiry.remaining_max),
         });
-        Ok(ok(&LeaseExpiry { countdown }))
+        Ok(ok(&LeaseExpiry {
+            election: Some(election.to_string()),
+            countdown,
+        }))
     }
 
     pub(super) async fn note_failure(&self, body: Body) -> Result<Response, Problem> {
@@ -98,6 +104,17 @@ impl Api {
             return Err(Problem::invalid("the body needs token or exit_code"));
         }
         Ok(ok(&Received { received: true }))
+    }
+
+    pub(super) async fn note_runs(&self, body: Body) -> Result<Response, Problem> {
+        let report: JobReport = parse(&body::read(body, BODY_BYTES_MAX).await?)?;
+        if !is_name(&report.election) {
+            return Err(Problem::bad_election());
+        }
+        match self.agent.jobs().note(report, Boottime::now()) {
+            Ok(()) => Ok(ok(&Received { received: true })),
+            Err(error) => Err(Problem::invalid(error.to_string())),
+        }
     }
 
     fn election_or_default(&self, name: Option<&str>) -> Result<Arc<str>, Problem> {

@@ -69,6 +69,7 @@ impl Api {
             Call::IsLeader(election) => self.is_leader(&election).await,
             Call::Expiry => self.lease_expiry(parts).await,
             Call::ReportFailure => self.note_failure(body).await,
+            Call::ReportRuns => self.note_runs(body).await,
             Call::List => self.list().await,
             Call::Name => self.name().await,
             Call::IsLeaderCompat => {

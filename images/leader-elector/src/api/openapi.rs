@@ -20,6 +20,7 @@ use super::response::{
 };
 use super::table::{Access, CALLS, Handler, Row};
 use crate::IMAGE;
+use crate::agent::JobReport;
 
 const JSON: &str = "application/json";
 const EVENTS: &str = "text/event-stream";
@@ -149,6 +150,7 @@ fn name(call: &Call) -> &'static str {
         Call::IsLeader(_) => "confirmLeadership",
         Call::Expiry => "getExpiry",
         Call::ReportFailure => "reportFailure",
+        Call::ReportRuns => "reportRuns",
         Call::List => "listElections",
         Call::Name => "getLeaderName",
         Call::IsLeaderCompat => "isLeader",
@@ -166,6 +168,7 @@ fn body(call: &Call) -> Option<Describe> {
         Call::Resign(_) => SchemaGenerator::subschema_for::<ResignBody>,
         Call::Check(_) => SchemaGenerator::subschema_for::<CheckBody>,
         Call::ReportFailure => SchemaGenerator::subschema_for::<FailureBody>,
+        Call::ReportRuns => SchemaGenerator::subschema_for::<JobReport>,
         _ => return None,
     })
 }
@@ -180,7 +183,7 @@ fn response(call: &Call) -> Option<Describe> {
         Call::Read(_) | Call::Watch(_) => SchemaGenerator::subschema_for::<ElectionState>,
         Call::IsLeader(_) => SchemaGenerator::subschema_for::<Leads>,
         Call::Expiry => SchemaGenerator::subschema_for::<LeaseExpiry>,
-        Call::ReportFailure => SchemaGenerator::subschema_for::<Received>,
+        Call::ReportFailure | Call::ReportRuns => SchemaGenerator::subschema_for::<Received>,
         Call::List => SchemaGenerator::subschema_for::<ElectionStates>,
         Call::Name => SchemaGenerator::subschema_for::<Name>,
         Call::IsLeaderCompat => |_| {

@@ -154,6 +154,15 @@ pub(super) const CALLS: &[Row] = &[
         otherwise: "422 `invalid`",
     },
     Row {
+        method: "POST",
+        path: "/v1/exec/runs",
+        access: Access::Token,
+        handler: Handler::Plain(|| Call::ReportRuns),
+        with: "{election, container, token, first_token, runs, …}",
+        success: "200: `exec --schedule` has reported its runs for the status and the metrics",
+        otherwise: "422 `invalid`",
+    },
+    Row {
         method: "GET",
         path: "/healthz",
         access: Access::Open,

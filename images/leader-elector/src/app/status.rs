@@ -108,7 +108,12 @@ fn describe(agent: &Agent, facts: &mut Facts) {
     agent.counters().renewals.report("renewals", facts);
     agent.setbacks().report(facts);
 
+    for (election, job) in agent.jobs().all() {
+        job.report(agent.held_token(&election), Boottime::now(), facts);
+    }
+
     let elections = backend.known_elections();
+    agent.followers().report(&elections, facts);
     if elections.is_empty() {
         facts.note("elections", "none known yet");
     }

@@ -13,8 +13,8 @@ use raft_leases::{Boottime, FencingToken, MemberId};
 use tokio::sync::{oneshot, watch};
 
 use super::{
-    Acquire, Backend, Claim, ClusterStatus, Consistency, Failure, Grant, MemberStatus, NotReady,
-    Reply, Session, View,
+    Acquire, Backend, Claim, ClusterStatus, Consistency, Expiry, Failure, Grant, MemberStatus,
+    NotReady, Reply, Session, View,
 };
 use crate::driver::{Input, Mailbox, Phase, Shared};
 
@@ -252,6 +252,21 @@ impl Backend for Raft {
                 observed: sent_at,
                 ..self.shared.view(election)
             })
+        })
+    }
+
+    fn expiry<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, Option<Expiry>> {
+        Box::pin(async move {
+            self.refresh().await?;
+            let Some(lease) = self.shared.view(election).lease else {
+                return Ok(None);
+            };
+            let inspected = lease.clone();
+            let end = self.inspect(move |replica| replica.lease_end(&inspected));
+            Ok(Some(match end.await? {
+                Some(end) => Expiry::exact(&lease, end.since(Boottime::now())),
+                None => Expiry::within_ttl(&lease),
+            }))
         })
     }
 

@@ -2,13 +2,20 @@
 
 use std::ffi::OsString;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
+use jiff::tz::TimeZone;
 use management::{ConfigError, Effective, Environment, Location, Secret, WatchedFile};
 
 use super::{Args, ExecArgs, Flags, ProbeArgs, TTL_MAX, TTL_MIN, files, in_units, values};
+use crate::agent::{ExecMetadata, JobIdentity};
+use crate::schedule::Schedule;
 
+/// The settings that have no effect with `--lock`. Ignoring them would let several hosts run one job, or let two jobs
+/// block each other.
+const SIDECAR_FLAGS: [&str; 5] = ["election", "http", "http-token-file", "id", "ttl"];
 /// Marks a URL of `probe` that stands for the pod's address. An older binary, which the user of a newer chart may have
 /// pinned, ignores a fragment, but would reject a flag.
 const POD_IP_FRAGMENT: &str = "pod-ip";
@@ -22,23 +29,39 @@ pub(crate) struct ExecConfig {
     pub(crate) command: Vec<OsString>,
     /// The variable `PATH`, in which the program is looked up.
     pub(crate) search_path: Option<OsString>,
+    /// When the command runs. Without a schedule, it runs for as long as this instance leads.
+    pub(crate) schedule: Option<Schedule>,
+    pub(crate) arbiter: ArbiterConfig,
+    /// Time between `SIGTERM` and `SIGKILL`. The default depends on the time to live.
+    pub(crate) kill_after: Option<Duration>,
+    /// Whether this process exits when the lease is lost.
+    pub(crate) exit_on_loss: bool,
+    pub(crate) state_file: Option<PathBuf>,
+}
+
+/// What decides which instance leads.
+#[derive(Clone, Debug)]
+pub(crate) enum ArbiterConfig {
+    Sidecar(Box<SidecarConfig>),
+    /// The lock on this directory.
+    Lock(PathBuf),
+}
+
+/// How `exec` requests a lease.
+#[derive(Clone, Debug)]
+pub(crate) struct SidecarConfig {
     /// Address of the sidecar's API as host:port.
-    pub(crate) sidecar: String,
+    pub(crate) address: String,
     /// Bearer token for the sidecar's API.
     pub(crate) token: Option<WatchedFile<Secret>>,
     /// Name of the election. The default is the sidecar's first one.
     pub(crate) election: Option<String>,
     /// Name of the candidate. The default is the sidecar's.
     pub(crate) holder: Option<String>,
-    /// The name of the pod or the host name, for the sidecar's status.
-    pub(crate) container: String,
+    /// Describes this instance to the sidecar and to the other candidates.
+    pub(crate) metadata: ExecMetadata,
     /// Time to live of the lease. The default is the sidecar's.
     pub(crate) ttl: Option<Duration>,
-    /// Time between `SIGTERM` and `SIGKILL`. The default depends on the time to live.
-    pub(crate) kill_after: Option<Duration>,
-    /// Whether this process exits when the lease is lost.
-    pub(crate) exit_on_loss: bool,
-    pub(crate) state_file: Option<std::path::PathBuf>,
 }
 
 // === impl ProbeArgs ===
@@ -67,20 +90,86 @@ impl ExecConfig {
         env: &dyn Environment,
     ) -> Result<Self, ConfigError> {
         let flags = Flags { args, effective };
-        let (mut sidecar, _) = values::api_address(&flags)?;
-        if sidecar.starts_with(':') {
-            // An IPv6-only pod has this address too, whereas a container without IPv6 lacks `::1`.
-            sidecar.insert_str(0, "127.0.0.1");
-        }
-        let token = match &args.http_token_file {
-            Some(path) => Some(files::watched_secret(&flags, "http-token-file", path)?),
+        let schedule = match &exec_args.schedule {
+            Some(text) => Some(schedule(text, env)?),
             None => None,
         };
 
-        let elections = values::elections(&flags)?;
+        let arbiter = match &exec_args.lock {
+            Some(dir) => {
+                refuse_sidecar_flags(&flags)?;
+                ArbiterConfig::Lock(dir.clone())
+            }
+            None => {
+                let sidecar = SidecarConfig::load(&flags, exec_args, schedule.as_ref(), env)?;
+                ArbiterConfig::Sidecar(Box::new(sidecar))
+            }
+        };
+
+        Ok(Self {
+            command: exec_args.command.clone(),
+            search_path: env.get("PATH").map(OsString::from),
+            schedule,
+            arbiter,
+            kill_after: exec_args.kill_after,
+            exit_on_loss: exec_args.exit_on_loss,
+            state_file: exec_args.state_file.clone(),
+        })
+    }
+}
+
+fn schedule(text: &str, env: &dyn Environment) -> Result<Schedule, ConfigError> {
+    let zone = match (TimeZone::try_system(), env.get("TZ")) {
+        (Ok(zone), _) => zone,
+        // Like the C library, a container without /etc/localtime uses UTC.
+        (Err(_), None) => TimeZone::UTC,
+        (Err(_), Some(name)) => {
+            let location = Location::Variable("TZ".to_owned());
+            let expected = "a time zone such as Europe/Berlin or UTC";
+            return Err(ConfigError::new(location, None, &name, expected));
+        }
+    };
+    Schedule::parse(text, zone).map_err(|expected| {
+        let location = Location::Flag("schedule".to_owned());
+        ConfigError::new(location, None, text, expected.to_string())
+    })
+}
+
+fn refuse_sidecar_flags(flags: &Flags<'_>) -> Result<(), ConfigError> {
+    match SIDECAR_FLAGS.into_iter().find(|flag| flags.is_set(flag)) {
+        Some(flag) => Err(flags.error(
+            flag,
+            "this setting needs a sidecar, but --lock uses none; remove one of the two, and with --lock give \
+             each job its own directory",
+        )),
+        None => Ok(()),
+    }
+}
+
+// === impl SidecarConfig ===
+
+impl SidecarConfig {
+    fn load(
+        flags: &Flags<'_>,
+        exec_args: &ExecArgs,
+        schedule: Option<&Schedule>,
+        env: &dyn Environment,
+    ) -> Result<Self, ConfigError> {
+        let args = flags.args;
+        let (mut address, _) = values::api_address(flags)?;
+        if address.starts_with(':') {
+            // An IPv6-only pod has this address too, whereas a container without IPv6 lacks `::1`.
+            address.insert_str(0, "127.0.0.1");
+        }
+        let token = match &args.http_token_file {
+            Some(path) => Some(files::watched_secret(flags, "http-token-file", path)?),
+            None => None,
+        };
+
+        let elections = values::elections(flags)?;
         let election = elections.first().filter(|_| flags.is_set("election"));
         let holder = match args.id {
-            Some(_) => Some(values::id(&flags, env)?.to_string()),
+            Some(_) => Some(values::id(flags, env)?.to_string()),
             None => None,
         };
 
@@ -99,18 +188,17 @@ impl ExecConfig {
             return Err(ConfigError::new(location, None, &found, expected));
         }
 
+        let metadata = ExecMetadata {
+            exec_container: values::pod_name(env),
+            exec_job: schedule.map(|schedule| JobIdentity::new(schedule, &exec_args.command)),
+        };
         Ok(Self {
-            command: exec_args.command.clone(),
-            search_path: env.get("PATH").map(OsString::from),
-            sidecar,
+            address,
             token,
             election: election.map(ToString::to_string),
             holder,
-            container: values::pod_name(env),
+            metadata,
             ttl,
-            kill_after: exec_args.kill_after,
-            exit_on_loss: exec_args.exit_on_loss,
-            state_file: exec_args.state_file.clone(),
         })
     }
 }

@@ -25,7 +25,7 @@ const IMAGE_FLAGS: [&str; 9] = [
 /// The subcommands that only this image has.
 #[derive(Debug, clap::Subcommand)]
 pub enum OwnCommand {
-    /// Run a command only while this instance holds the lease of the sidecar at --http
+    /// Run a command, or a scheduled job, only while this instance holds the sidecar's lease or a --lock
     #[command(after_help = "Without --election, --id or --ttl, the settings of the sidecar apply.")]
     #[command(defer(describe_image_flags))]
     Exec(ExecArgs),
@@ -55,7 +55,15 @@ fn describe_image_flags(exec: clap::Command) -> clap::Command {
 #[derive(Debug, clap::Args)]
 #[group(skip)]
 pub struct ExecArgs {
-    /// Time between SIGTERM and SIGKILL when the lease is lost; at most half of --ttl [default: a quarter of --ttl]
+    /// Run the command at these times, such as "0 3 * * *" or @daily, in the time zone of TZ
+    #[arg(id = "schedule", long, value_name = "CRON")]
+    pub schedule: Option<String>,
+
+    /// Lock this existing directory instead of using a sidecar. Only for the instances of one host
+    #[arg(id = "lock", long, value_name = "DIR")]
+    pub lock: Option<PathBuf>,
+
+    /// Time between SIGTERM and SIGKILL when the lease is lost; at most half of --ttl [default: a quarter of --ttl, or 5s with --lock]
     #[arg(id = "kill-after", long, value_name = "DURATION", value_parser = duration::parse)]
     pub kill_after: Option<Duration>,
 
@@ -69,7 +77,9 @@ pub struct ExecArgs {
 
     /// The program and its arguments.
     #[arg(value_name = "COMMAND", required = true, trailing_var_arg = true)]
-    #[arg(help = "The program and its arguments. It gets the fencing token in LEADER_TOKEN")]
+    #[arg(
+        help = "The program and its arguments. Without --lock, it gets the fencing token in LEADER_TOKEN"
+    )]
     pub command: Vec<OsString>,
 }
 
@@ -101,12 +111,16 @@ pub struct ProbeArgs {
     #[arg(long, num_args = 0)]
     pub ready: bool,
 
+    /// Also fail on the leader while the last run of its --schedule has failed
+    #[arg(id = "last-run", long, num_args = 0)]
+    pub last_run: bool,
+
     /// The --state-file of `exec` [default: /dev/shm/leader-exec]
     #[arg(id = "state-file", long, value_name = "FILE")]
     pub state_file: Option<PathBuf>,
 
     /// Check that this command succeeds
-    #[arg(value_name = "COMMAND", trailing_var_arg = true, required_unless_present_any = ["url", "tcp"])]
+    #[arg(value_name = "COMMAND", trailing_var_arg = true, required_unless_present_any = ["url", "tcp", "last-run"])]
     pub command: Vec<OsString>,
 }
 

@@ -56,17 +56,29 @@ pub(super) enum Received<T> {
     Closed,
 }
 
-/// Creates the sockets of `exec` and of the supervisor. The first message is already on its way: the deadlines, and
-/// the standard input for the command, because that of the supervisor is its socket.
-pub(super) fn open(deadlines: Deadlines, stdin: BorrowedFd<'_>) -> io::Result<(OwnedFd, OwnedFd)> {
+/// The first message to the supervisor.
+pub(super) struct Assignment {
+    pub(super) deadlines: Deadlines,
+    /// The standard input for the command, because that of the supervisor is its socket.
+    pub(super) stdin: OwnedFd,
+    /// The directory of `--lock`. It stays locked for as long as any process has this descriptor.
+    pub(super) lock: Option<OwnedFd>,
+}
+
+/// Creates the sockets of `exec` and of the supervisor. The [`Assignment`] is already on its way.
+pub(super) fn open(
+    deadlines: Deadlines,
+    stdin: BorrowedFd<'_>,
+    lock: Option<BorrowedFd<'_>>,
+) -> io::Result<(OwnedFd, OwnedFd)> {
     let (own_socket, supervisor_socket) = socketpair(
         AddressFamily::UNIX,
         SocketType::SEQPACKET,
         SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
         None,
     )?;
-    let files = [stdin];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let files: Vec<_> = [stdin].into_iter().chain(lock).collect();
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(&files));
     let text = serde_json::to_vec(&deadlines)?;
@@ -80,9 +92,9 @@ pub(super) fn open(deadlines: Deadlines, stdin: BorrowedFd<'_>) -> io::Result<(O
 }
 
 /// Reads the first message, which [`open`] has sent.
-pub(super) fn accept(socket: impl AsFd) -> io::Result<(Deadlines, OwnedFd)> {
+pub(super) fn accept(socket: impl AsFd) -> io::Result<Assignment> {
     let mut text = [0; MESSAGE_BYTES_MAX];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC;
     let message = recvmsg(
@@ -92,12 +104,14 @@ pub(super) fn accept(socket: impl AsFd) -> io::Result<(Deadlines, OwnedFd)> {
         flags,
     )?;
 
-    let stdin = match control.drain().next() {
-        Some(RecvAncillaryMessage::ScmRights(mut files)) => files.next(),
-        _ => None,
+    let Some(RecvAncillaryMessage::ScmRights(mut files)) = control.drain().next() else {
+        return Err(Errno::BADMSG.into());
     };
-    let deadlines = serde_json::from_slice(&text[..message.bytes])?;
-    Ok((deadlines, stdin.ok_or(Errno::BADMSG)?))
+    Ok(Assignment {
+        deadlines: serde_json::from_slice(&text[..message.bytes])?,
+        stdin: files.next().ok_or(Errno::BADMSG)?,
+        lock: files.next(),
+    })
 }
 
 /// Sends a message. It is dropped if the other process has exited or has stopped reading; the deadlines cover both.

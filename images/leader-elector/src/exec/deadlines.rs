@@ -28,6 +28,14 @@ impl Deadlines {
         }
     }
 
+    /// The deadlines for a lock, which never expires.
+    pub(super) fn unlimited(kill_after: Duration) -> Self {
+        Self {
+            kill_at: Duration::MAX,
+            kill_after,
+        }
+    }
+
     pub(super) fn terminate_at(self) -> Boottime {
         self.kill_at() - self.kill_after
     }

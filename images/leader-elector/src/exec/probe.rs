@@ -40,6 +40,10 @@ fn probe(args: &ProbeArgs) -> Result<()> {
         )
     })?;
 
+    ensure!(
+        !(args.last_run && state.role == Role::Leading && state.run_failed),
+        "the last run of the job has failed; read the log of this container"
+    );
     match state.role {
         Role::Leading if state.age() >= args.startup => return check(args),
         Role::Waiting if args.ready => ensure!(

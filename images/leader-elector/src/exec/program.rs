@@ -38,6 +38,14 @@ impl StartFailure {
             reason: format!("the program {program:.500} cannot be started: {error}"),
         }
     }
+
+    /// The command has not started, because its supervisor has not.
+    pub(super) fn of_supervisor(error: &anyhow::Error) -> Self {
+        Self {
+            exit_code: NOT_EXECUTABLE,
+            reason: format!("{error:#}"),
+        }
+    }
 }
 
 /// Makes sure that the program exists and is executable. Otherwise a follower would show a mistake only when the

@@ -1,4 +1,4 @@
-//! Tells the sidecar that the command has crashed or lost its lease, because `exec` has no status of its own.
+//! Tells the sidecar how the work under a lease has ended, because `exec` has no status of its own.
 
 use std::time::Duration;
 
@@ -16,11 +16,17 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct Reports(JoinSet<()>);
 
 impl Reports {
-    /// Sends a report. Retries continue in the background, because a lease is often lost while the sidecar is down.
-    pub(super) async fn send(&mut self, request: RequestBuilder) {
-        self.0.spawn(async move {
-            let _ = timeout(event_lifetime(), deliver(request)).await;
-        });
+    /// Sends reports. Retries continue in the background, because a lease is often lost while the sidecar is down.
+    pub(super) async fn send(&mut self, requests: impl IntoIterator<Item = RequestBuilder>) {
+        let earlier_count = self.0.len();
+        for request in requests {
+            self.0.spawn(async move {
+                let _ = timeout(event_lifetime(), deliver(request)).await;
+            });
+        }
+        if self.0.len() == earlier_count {
+            return;
+        }
         let all_delivered = async { while self.0.join_next().await.is_some() {} };
         let _ = timeout(WAIT_MAX, all_delivered).await;
     }

@@ -1,5 +1,6 @@
 //! The requests of `exec` to its sidecar.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -12,15 +13,14 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
-use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::long_poll;
-use crate::agent::ExecMetadata;
-use crate::api::exec::{Countdown, FailureBody, LeaseExpiry};
-use crate::config::ExecConfig;
+use crate::agent::{ExecMetadata, JobReport};
+use crate::api::exec::{FailureBody, LeaseExpiry};
+use crate::config::SidecarConfig;
 
 /// How long one request waits in the queue of the election. This is the most that the API allows.
 const QUEUE_STAY: Duration = Duration::from_hours(1);
@@ -34,7 +34,7 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 /// A client of the sidecar's API.
 pub(super) struct Sidecar<'c> {
-    config: &'c ExecConfig,
+    config: &'c SidecarConfig,
     client: reqwest::Client,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Lease {
     pub(super) ttl: Duration,
     session: String,
     /// When the lease ends at the earliest. Each renewal moves this.
-    end: watch::Sender<Boottime>,
+    end: Cell<Boottime>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -84,12 +84,7 @@ struct Problem {
 impl Lease {
     /// When the lease ends at the earliest.
     pub(super) fn end(&self) -> Boottime {
-        *self.end.borrow()
-    }
-
-    /// Notifies of each renewal.
-    pub(super) fn watch_end(&self) -> watch::Receiver<Boottime> {
-        self.end.subscribe()
+        self.end.get()
     }
 
     fn path(&self, call: &str) -> String {
@@ -100,14 +95,19 @@ impl Lease {
 // === impl Sidecar ===
 
 impl<'c> Sidecar<'c> {
-    pub(super) fn new(config: &'c ExecConfig) -> anyhow::Result<Self> {
+    pub(super) fn new(config: &'c SidecarConfig) -> anyhow::Result<Self> {
         let builder = http_client::builder(&["http:"]).connect_timeout(CONNECT_TIMEOUT);
         let client = http_client::build(builder)?;
         Ok(Self { config, client })
     }
 
     pub(super) fn address(&self) -> &str {
-        &self.config.sidecar
+        &self.config.address
+    }
+
+    /// How this instance describes itself in its lease.
+    pub(super) fn metadata(&self) -> &ExecMetadata {
+        &self.config.metadata
     }
 
     /// Waits for the lease. After `cancel`, this returns soon, and a lease that was granted is returned or released.
@@ -119,7 +119,7 @@ impl<'c> Sidecar<'c> {
         let body = json!({
             "holder": self.config.holder,
             "ttl_ms": self.config.ttl.map(millis),
-            "metadata": ExecMetadata { exec_container: self.config.container.clone() },
+            "metadata": self.config.metadata,
             "wait_ms": millis(QUEUE_STAY),
             "await_resign": true,
         });
@@ -133,7 +133,7 @@ impl<'c> Sidecar<'c> {
             token: FencingToken(grant.token),
             ttl: Duration::from_millis(grant.ttl_ms),
             session: grant.session,
-            end: watch::Sender::new(Boottime::now()),
+            end: Cell::new(Boottime::now()),
         };
 
         // The grant may have been sent at any time during the wait, so only a renewal shows when the lease ends.
@@ -151,7 +151,7 @@ impl<'c> Sidecar<'c> {
         let sent_at = Boottime::now();
         let grant: Grant = self.post(&lease.path("renew"), &body, lease.ttl).await?;
         let end = sent_at + Duration::from_millis(grant.valid_for_ms);
-        lease.end.send_replace(end.max(lease.end()));
+        lease.end.set(end.max(lease.end()));
         Ok(())
     }
 
@@ -168,14 +168,13 @@ impl<'c> Sidecar<'c> {
         }
     }
 
-    /// When the current lease of the election expires, if there is one.
-    pub(super) async fn countdown(&self) -> Result<Option<Countdown>, RequestError> {
+    /// When the current lease of the election expires.
+    pub(super) async fn expiry(&self) -> Result<LeaseExpiry, RequestError> {
         let path = match &self.config.election {
             Some(election) => format!("/v1/exec/expiry?election={election}"),
             None => "/v1/exec/expiry".to_owned(),
         };
-        let expiry: LeaseExpiry = send(self.request(Method::GET, &path)).await?;
-        Ok(expiry.countdown)
+        send(self.request(Method::GET, &path)).await
     }
 
     /// Whether the sidecar names a leader, which may be dead.
@@ -188,6 +187,20 @@ impl<'c> Sidecar<'c> {
         state.is_ok_and(|state| state.pointer(pointer).is_some_and(|name| name != ""))
     }
 
+    /// The metadata of the current leader, if that is an `exec`.
+    pub(super) async fn leader_metadata(&self) -> Option<ExecMetadata> {
+        // Without `--election`, only the sidecar knows the name.
+        let election = self.expiry().await.ok()?.election?;
+        let request = self.request(Method::GET, &format!("/v1/elections/{election}"));
+        let state: Value = send(request).await.ok()?;
+        ExecMetadata::deserialize(state.pointer("/leader/metadata")?).ok()
+    }
+
+    /// The request that reports the runs of a scheduled job.
+    pub(super) fn job_report(&self, report: &JobReport) -> RequestBuilder {
+        self.request(Method::POST, "/v1/exec/runs").json(report)
+    }
+
     /// The request that reports a crash, or without an exit code the loss of the lease.
     pub(super) fn failure_report(
         &self,
@@ -197,7 +210,7 @@ impl<'c> Sidecar<'c> {
         let body = FailureBody {
             election: self.config.election.clone(),
             token: lease.map(|lease| lease.token.0),
-            container: self.config.container.clone(),
+            container: self.config.metadata.exec_container.clone(),
             exit_code,
         };
         self.request(Method::POST, "/v1/exec/failures").json(&body)

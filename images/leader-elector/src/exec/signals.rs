@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use nix::libc::SI_KERNEL;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd, siginfo};
+use rustix::process::{WaitOptions, wait};
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{self, SignalKind};
 
@@ -41,6 +42,15 @@ pub(super) struct Signals {
     children: unix::Signal,
     /// Whether `SIGHUP` means that a terminal was closed. Otherwise it is a reload request for the command.
     has_terminal: bool,
+    stop: Stop,
+}
+
+/// The requests to stop that have arrived.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stop {
+    NotRequested,
+    Requested,
+    Repeated,
 }
 
 pub(super) enum Event {
@@ -108,6 +118,7 @@ impl Signals {
             readiness: pipe::Receiver::from_owned_fd_unchecked(copy)?,
             children: unix::signal(SignalKind::child())?,
             has_terminal: io::stderr().is_terminal(),
+            stop: Stop::NotRequested,
         })
     }
 
@@ -124,9 +135,40 @@ impl Signals {
             };
             match self.readiness.try_io(read) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                info => return Ok(Event::Signal(self.describe(&info?))),
+                info => {
+                    let signal = self.describe(&info?);
+                    self.count(&signal);
+                    return Ok(Event::Signal(signal));
+                }
             }
         }
+    }
+
+    pub(super) fn stop(&self) -> Stop {
+        self.stop
+    }
+
+    /// Waits for a request to stop while no command runs, and returns the exit code. Other signals are ignored.
+    pub(super) async fn next_stop(&mut self) -> io::Result<u8> {
+        loop {
+            // PID 1 of a container inherits all orphans.
+            while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
+            if let Event::Signal(signal) = self.next().await?
+                && signal.is_stop_request
+            {
+                return Ok(exit_code_of_signal(signal.number));
+            }
+        }
+    }
+
+    fn count(&mut self, signal: &PassedSignal) {
+        if !signal.is_stop_request {
+            return;
+        }
+        self.stop = match self.stop {
+            Stop::NotRequested => Stop::Requested,
+            Stop::Requested | Stop::Repeated => Stop::Repeated,
+        };
     }
 
     fn describe(&self, info: &siginfo) -> PassedSignal {

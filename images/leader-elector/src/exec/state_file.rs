@@ -13,6 +13,7 @@ use rustix::fs::{FlockOperation, OFlags, fcntl_lock};
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
+use tracing::warn;
 
 pub(super) const DEFAULT_PATH: &str = "/dev/shm/leader-exec";
 /// Each record has this length, so that one write replaces it.
@@ -35,6 +36,9 @@ pub(super) struct Record {
     /// Whether `exec` has neither led nor seen a living leader. The record of an older `exec` lacks this.
     #[serde(default)]
     pub(super) awaits_leader: bool,
+    /// Whether the last scheduled run has failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) run_failed: bool,
 }
 
 impl Record {
@@ -44,6 +48,43 @@ impl Record {
 }
 
 pub(super) struct StateFile(File);
+
+/// Publishes changes in the file, if there is one. A failure is logged.
+pub(super) struct PublishedState(pub(super) Option<StateFile>);
+
+// === impl PublishedState ===
+
+impl PublishedState {
+    /// Publishes the start or the end of this instance's leadership.
+    pub(super) fn set_role(&self, role: Role) {
+        self.update(|record| {
+            record.role = role;
+            record.since = uptime();
+            record.awaits_leader = false;
+        });
+    }
+
+    pub(super) fn note_living_leader(&self) {
+        self.update(|record| record.awaits_leader = false);
+    }
+
+    pub(super) fn set_run_failed(&self, has_failed: bool) {
+        self.update(|record| record.run_failed = has_failed);
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Record)) {
+        let Some(file) = &self.0 else { return };
+        let result = read_record(&file.0).and_then(|mut record| {
+            change(&mut record);
+            file.write(&record)
+        });
+        if let Err(error) = result {
+            warn!(%error, "writing the state file failed, so `probe` may give a wrong result");
+        }
+    }
+}
+
+// === impl StateFile ===
 
 impl StateFile {
     /// Fails if another `exec` uses the file, or if it has other content.
@@ -70,24 +111,9 @@ impl StateFile {
             role,
             since: uptime(),
             awaits_leader: true,
+            run_failed: false,
         })?;
         Ok(state)
-    }
-
-    /// Publishes the start or the end of this instance's leadership.
-    pub(super) fn set(&self, role: Role) -> io::Result<()> {
-        self.write(&Record {
-            role,
-            since: uptime(),
-            awaits_leader: false,
-        })
-    }
-
-    pub(super) fn note_living_leader(&self) -> io::Result<()> {
-        self.write(&Record {
-            awaits_leader: false,
-            ..read_record(&self.0)?
-        })
     }
 
     fn write(&self, record: &Record) -> io::Result<()> {

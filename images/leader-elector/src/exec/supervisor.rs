@@ -22,7 +22,7 @@ use rustix::process::{
 };
 use rustix_libc_wrappers::process::SignalExt;
 
-use super::channel::{self, Received, SupervisorEvent, SupervisorRequest};
+use super::channel::{self, Assignment, Received, SupervisorEvent, SupervisorRequest};
 use super::deadlines::Deadlines;
 use super::program::{self, StartFailure};
 
@@ -62,7 +62,12 @@ pub(crate) fn main(command: &[OsString]) -> ExitCode {
 
 /// Fails only before the command has started.
 fn supervise(command: &[OsString]) -> io::Result<()> {
-    let (deadlines, stdin) = channel::accept(io::stdin())?;
+    // The lock is closed at the end of this function, when no process of the command is left.
+    let Assignment {
+        deadlines,
+        stdin,
+        lock: _lock,
+    } = channel::accept(io::stdin())?;
     set_child_subreaper(Some(getpid()))?;
     // The kernel would name this process `exe`, after the link through which it was started.
     let _ = rustix::thread::set_name(c"supervise");

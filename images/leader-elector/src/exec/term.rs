@@ -1,4 +1,4 @@
-//! One run of the command under one lease, as `exec` sees it.
+//! One run of the command under one lease or lock, as `exec` sees it.
 //!
 //! Usually the supervisor terminates the command. `exec` holds the same deadlines, and sends the signals itself if the
 //! supervisor does not. A renewal counts only when the supervisor has confirmed it, so a command never goes on for long
@@ -6,25 +6,22 @@
 
 use std::io;
 use std::os::fd::AsFd;
-use std::pin::pin;
-use std::time::Duration;
 
 use anyhow::{Context, Result};
-use management::{LoggedReasons, duration, huge_pages};
+use management::huge_pages;
 use processes::{descendants, own_binary};
 use raft_leases::Boottime;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait, waitpid};
 use tokio::io::Interest;
 use tokio::net::UnixDatagram;
-use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::channel::{self, Received, SupervisorEvent, SupervisorRequest};
 use super::deadlines::Deadlines;
+use super::leadership::Leadership;
 use super::network::NetworkWatch;
 use super::program::{KILLED, StartFailure};
-use super::sidecar::{Lease, RequestError, Sidecar};
 use super::signals::{Event, PassedSignal, Signals};
 use super::supervisor::{self, SLEEP_MAX};
 use crate::IMAGE;
@@ -32,10 +29,6 @@ use crate::config::ExecConfig;
 
 /// The variable in which the command gets its fencing token.
 const TOKEN_VARIABLE: &str = "LEADER_TOKEN";
-/// Pause before a failed renewal is repeated.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// New followers are unready until the next renewal, so even a long lease is renewed this often.
-const RENEWAL_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The supervisor gets this part of `--kill-after` to send `SIGTERM`, before `exec` does it.
 const TAKEOVER_PARTS: u32 = 4;
 
@@ -48,6 +41,14 @@ pub(super) enum Outcome {
     NotStarted(StartFailure),
     /// The command was terminated, because its lease or the network was lost, or its supervisor failed.
     Lost,
+}
+
+/// What the next request to stop does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnStop {
+    PassSignalOn,
+    /// The command does not get this signal, but gets the following ones.
+    LetCommandFinish,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,27 +69,25 @@ pub(super) struct Term {
     supervisor: Option<Pid>,
     /// Children that this process had before the command, for example from the entry script of a container.
     other_children: Vec<Pid>,
-    kill_after: Option<Duration>,
     deadlines: Deadlines,
     phase: Phase,
     /// Whether the supervisor has closed its socket.
     is_closed: bool,
+    on_stop: OnStop,
+    /// Whether a request to stop was passed on to the command.
     has_stop_request: bool,
     outcome: Outcome,
 }
 
 impl Term {
     /// Starts the supervisor, which starts the command.
-    pub(super) fn start(config: &ExecConfig, lease: &Lease) -> Result<Self> {
-        let deadlines = Deadlines::new(lease.end(), lease.ttl, config.kill_after);
-        if config.kill_after > Some(deadlines.kill_after()) {
-            warn!(
-                used = duration::format(deadlines.kill_after()),
-                "--kill-after is capped at half of the lease's time to live; set a longer --ttl"
-            );
-        }
-        let (socket, supervisor_socket) = channel::open(deadlines, io::stdin().as_fd())
-            .context("creating the socket for the process that supervises the command failed")?;
+    pub(super) fn start(config: &ExecConfig, leadership: &Leadership<'_>) -> Result<Self> {
+        let deadlines = *leadership.deadlines().borrow();
+        let stdin = io::stdin();
+        let (socket, supervisor_socket) =
+            channel::open(deadlines, stdin.as_fd(), leadership.lock()).context(
+                "creating the socket for the process that supervises the command failed",
+            )?;
         let socket = UnixDatagram::from_std(socket.into())?;
 
         let other_children = descendants::children();
@@ -96,39 +95,38 @@ impl Term {
         command
             .arg(supervisor::NAME)
             .args(&config.command)
-            .env(TOKEN_VARIABLE, lease.token.to_string())
             .stdin(supervisor_socket);
+        if let Some(lease) = leadership.lease() {
+            command.env(TOKEN_VARIABLE, lease.token.to_string());
+        }
         // `command` owns the supervisor's end of the socket, which must be closed in this process.
         let supervisor = huge_pages::with_host_setting(move || command.spawn())
             .context("starting the process that supervises the command failed")?;
-        info!(
-            election = lease.election,
-            token = lease.token.0,
-            "this instance leads; starting the command"
-        );
+        let on_stop = match config.schedule {
+            Some(_) => OnStop::LetCommandFinish,
+            None => OnStop::PassSignalOn,
+        };
         Ok(Self {
             socket,
             supervisor: Some(Pid::from_child(&supervisor)),
             other_children,
-            kill_after: config.kill_after,
             deadlines,
             phase: Phase::Running,
             is_closed: false,
+            on_stop,
             has_stop_request: false,
             outcome: Outcome::Lost,
         })
     }
 
-    /// Renews the lease and passes signals on, until all processes of the command have exited.
+    /// Passes renewals and signals on, until all processes of the command have exited.
     pub(super) async fn run(
         mut self,
-        sidecar: &Sidecar<'_>,
-        lease: &Lease,
+        leadership: &Leadership<'_>,
         signals: &mut Signals,
         network: &mut NetworkWatch,
     ) -> Result<Outcome> {
-        let mut lease_ends = lease.watch_end();
-        let mut renewals = pin!(renew_until_lost(sidecar, lease));
+        let mut renewals = leadership.deadlines();
         loop {
             self.read_reports();
             self.reap();
@@ -147,19 +145,25 @@ impl Term {
                         self.forward_signal(&signal);
                     }
                 }
-                () = &mut renewals, if is_running => self.stop("the sidecar has ended the lease"),
+                reason = leadership.lost(), if is_running => self.stop(reason),
                 () = network.lost(), if is_running => self.stop("the network is lost"),
-                _ = lease_ends.changed() => self.extend(&lease_ends, lease.ttl),
+                _ = renewals.changed() => self.extend(*renewals.borrow()),
             }
         }
     }
 
-    fn extend(&self, lease_ends: &watch::Receiver<Boottime>, ttl: Duration) {
-        let deadlines = Deadlines::new(*lease_ends.borrow(), ttl, self.kill_after);
+    fn extend(&self, deadlines: Deadlines) {
         channel::send(&self.socket, &SupervisorRequest::Extend(deadlines));
     }
 
     fn forward_signal(&mut self, signal: &PassedSignal) {
+        if signal.is_stop_request && self.on_stop == OnStop::LetCommandFinish {
+            self.on_stop = OnStop::PassSignalOn;
+            info!(
+                "stopping after the running job has finished; a second signal is passed on to it"
+            );
+            return;
+        }
         self.has_stop_request |= signal.is_stop_request;
         let request = SupervisorRequest::Signal {
             number: signal.number,
@@ -323,36 +327,4 @@ async fn next_report(socket: &UnixDatagram) -> io::Result<Option<SupervisorEvent
         Received::Nothing => Err(io::ErrorKind::WouldBlock.into()),
     };
     socket.async_io(Interest::READABLE, receive).await
-}
-
-/// Renews the lease again and again. Returns when the sidecar reports that the lease has ended.
-async fn renew_until_lost(sidecar: &Sidecar<'_>, lease: &Lease) {
-    let mut logged_reasons = LoggedReasons::default();
-    let mut next_renewal = Boottime::now() + renewal_pause(lease.ttl);
-    loop {
-        sleep(next_renewal.since(Boottime::now())).await;
-        next_renewal = Boottime::now() + renewal_pause(lease.ttl);
-        match sidecar.renew(lease).await {
-            Ok(()) => logged_reasons.clear(),
-            Err(RequestError::Lost) => return,
-            Err(error) => {
-                let reason = error.to_string();
-                if logged_reasons.is_new(&reason) {
-                    warn!(
-                        reason,
-                        "renewing the lease failed; trying again while the lease lasts"
-                    );
-                }
-                next_renewal = Boottime::now() + RETRY_PAUSE;
-            }
-        }
-    }
-}
-
-/// The pause between two renewals. `SIGTERM` comes well before the end of the lease, so renewals are more frequent
-/// than the sidecar advises. From 10 seconds on, a command survives an outage of half its lease.
-fn renewal_pause(ttl: Duration) -> Duration {
-    Duration::from_secs(1)
-        .clamp(ttl / 10, ttl / 5)
-        .min(RENEWAL_PAUSE_MAX)
 }

@@ -1,10 +1,13 @@
 //! `leader-elector exec` and `install` with one real sidecar.
 
 mod celery;
+mod failovers;
 mod faults;
+mod lock;
 mod network;
 mod probe;
 mod readiness;
+mod schedule;
 mod status;
 
 use std::net::SocketAddr;

@@ -13,6 +13,7 @@ mod clients;
 mod compat;
 mod config;
 mod conformance;
+mod debian_cron;
 mod elsewhere;
 mod etcd;
 mod exec;

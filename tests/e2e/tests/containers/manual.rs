@@ -7,6 +7,7 @@ mod placeholders;
 mod pods;
 mod procedures;
 mod reader;
+mod scheduled_job;
 
 use anyhow::{Result, ensure};
 

@@ -4,7 +4,7 @@ use testing::server::{Server, respond};
 
 use super::*;
 
-fn passes(state: &str, flags: &[&str]) -> bool {
+pub(super) fn passes(state: &str, flags: &[&str]) -> bool {
     let output = child::command(BINARY, &["probe", "--timeout=20s", state])
         .args(flags)
         .output()

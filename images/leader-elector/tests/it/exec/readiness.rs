@@ -67,7 +67,7 @@ fn only_a_renewed_lease_counts(of_leader: SocketAddr, of_follower: SocketAddr) -
     behind_living
 }
 
-fn sidecar_with(id: &str, backend: &[&str]) -> Child {
+pub(super) fn sidecar_with(id: &str, backend: &[&str]) -> Child {
     let mut command = child::command(BINARY, backend);
     command
         .args(["--id", id, "--http=127.0.0.1:0", "--log-format=json"])

@@ -12,7 +12,7 @@ fn status(sidecar: &Child) -> Value {
     response.unwrap().json()["service"].take()
 }
 
-fn finding(sidecar: &Child, name: &str) -> Value {
+pub(super) fn finding(sidecar: &Child, name: &str) -> Value {
     let status = status(sidecar);
     let mut findings = status["findings"].as_array().unwrap().iter();
     let finding = findings.find(|it| it["name"] == name);
@@ -20,7 +20,7 @@ fn finding(sidecar: &Child, name: &str) -> Value {
 }
 
 /// Waits until a finding names this text, and returns its level.
-fn level(sidecar: &Child, name: &str, cause: &str) -> Value {
+pub(super) fn level(sidecar: &Child, name: &str, cause: &str) -> Value {
     until_some(cause, || {
         let mut finding = finding(sidecar, name);
         let is_found = finding["cause"].as_str()?.contains(cause);

@@ -1,0 +1,246 @@
+//! Keeps the results of scheduled jobs, which `exec` reports, for the status and the metrics.
+//!
+//! Each report has the whole history of one `exec` process. So a lost or repeated report changes no count, and a sidecar
+//! that has restarted learns everything again.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use management::facts::{Facts, Level, event_lifetime};
+use parking_lot::Mutex;
+use raft_leases::{Boottime, FencingToken};
+use serde::{Deserialize, Serialize};
+
+/// Maximum number of elections with a job, because each one is a label of the metrics.
+const JOBS_MAX: usize = 1024;
+/// Maximum number of `exec` processes per election whose counts are remembered.
+const REPORTERS_MAX: usize = 16;
+/// Maximum length of a text in a report.
+const TEXT_BYTES_MAX: usize = 1024;
+const FAILURE_REMEDY: &str =
+    "read the job's output in the log of that container; it runs again at its next due time";
+const SKIP_REMEDY: &str = "run the job by hand if it cannot wait for its next due time; if runs take too long, \
+                           make them faster or the schedule sparser";
+
+/// The runs of a scheduled job, since the start of one `exec`.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct JobReport {
+    pub(crate) election: String,
+    /// The name of the pod or container.
+    pub(crate) container: String,
+    /// The token of the current lease.
+    pub(crate) token: u64,
+    /// The token of the first lease of this `exec`, which identifies it.
+    pub(crate) first_token: u64,
+    pub(crate) runs: RunCounts,
+    /// When the last successful run ended, in seconds since 1970.
+    pub(crate) last_success_unix_s: Option<i64>,
+    pub(crate) last_failure: Option<Incident>,
+    pub(crate) last_skip: Option<Incident>,
+}
+
+/// Due times, by their result.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct RunCounts {
+    pub(crate) succeeded: u64,
+    pub(crate) failed: u64,
+    pub(crate) skipped: u64,
+}
+
+/// A failed or skipped run.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Incident {
+    pub(crate) cause: String,
+    /// The time since it happened.
+    pub(crate) age_ms: u64,
+    /// For a failure: no run has succeeded since. For a skip: the run that caused it has not ended.
+    pub(crate) is_ongoing: bool,
+}
+
+/// The jobs that have led through this sidecar, by election.
+#[derive(Default)]
+pub(crate) struct Jobs(Mutex<BTreeMap<Arc<str>, Job>>);
+
+#[derive(Clone, Default)]
+pub(crate) struct Job {
+    /// The sum over all `exec` processes.
+    pub(crate) runs: RunCounts,
+    pub(crate) last_success_unix_s: Option<i64>,
+    /// The counts that `runs` includes, by the first token of each process.
+    reporters: VecDeque<(FencingToken, RunCounts)>,
+    /// The report with the highest token.
+    latest: JobReport,
+    recent_failure: RecentIncident,
+    recent_skip: RecentIncident,
+}
+
+/// The last incident of one kind, which is a finding for some time.
+#[derive(Clone, Default)]
+struct RecentIncident {
+    description: String,
+    expires_at: Boottime,
+}
+
+/// Why a report is not stored.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReportError {
+    #[error("this sidecar keeps the results of at most {JOBS_MAX} scheduled jobs")]
+    TooManyJobs,
+    #[error("each text must be at most {TEXT_BYTES_MAX} bytes")]
+    TooLong,
+}
+
+// === impl Jobs ===
+
+impl Jobs {
+    pub(crate) fn note(&self, report: JobReport, now: Boottime) -> Result<(), ReportError> {
+        if report.longest_text() > TEXT_BYTES_MAX {
+            return Err(ReportError::TooLong);
+        }
+
+        let mut jobs = self.0.lock();
+        if jobs.len() == JOBS_MAX && !jobs.contains_key(report.election.as_str()) {
+            return Err(ReportError::TooManyJobs);
+        }
+        let job = jobs.entry(report.election.as_str().into()).or_default();
+        job.update(report, now);
+        Ok(())
+    }
+
+    pub(crate) fn all(&self) -> BTreeMap<Arc<str>, Job> {
+        self.0.lock().clone()
+    }
+}
+
+// === impl Job ===
+
+impl Job {
+    /// Whether the last run of the current leader has failed. `held_token` is that of this sidecar's lease.
+    pub(crate) fn is_failing(&self, held_token: Option<FencingToken>) -> bool {
+        let failure = self.latest.last_failure.as_ref();
+        self.ongoing(failure, held_token).is_some()
+    }
+
+    /// Adds the findings. One that is ongoing does not expire, because a job may run only once a month.
+    pub(crate) fn report(
+        &self,
+        held_token: Option<FencingToken>,
+        now: Boottime,
+        facts: &mut Facts,
+    ) {
+        if let Some(cause) = self.ongoing(self.latest.last_failure.as_ref(), held_token) {
+            facts.report(Level::Trouble, "failed run", &cause, FAILURE_REMEDY);
+        } else if let Some(cause) = self.recent_failure.at(now) {
+            facts.report(Level::Warning, "failed run", &cause, FAILURE_REMEDY);
+        }
+
+        let ongoing_skip = self.ongoing(self.latest.last_skip.as_ref(), held_token);
+        if let Some(cause) = ongoing_skip.or_else(|| self.recent_skip.at(now)) {
+            facts.report(Level::Warning, "skipped run", &cause, SKIP_REMEDY);
+        }
+    }
+
+    /// Describes an incident that lasts. After a failover, this sidecar does not learn how it has ended.
+    fn ongoing(
+        &self,
+        incident: Option<&Incident>,
+        held_token: Option<FencingToken>,
+    ) -> Option<String> {
+        let incident = incident?;
+        let is_leader = held_token == Some(FencingToken(self.latest.token));
+        (is_leader && incident.is_ongoing).then(|| self.latest.describe(incident))
+    }
+
+    fn update(&mut self, report: JobReport, now: Boottime) {
+        if !self.add_counts(FencingToken(report.first_token), report.runs) {
+            return;
+        }
+        self.last_success_unix_s = self.last_success_unix_s.max(report.last_success_unix_s);
+        if let Some(failure) = &report.last_failure {
+            self.recent_failure.update(&report, failure, now);
+        }
+        if let Some(skip) = &report.last_skip {
+            self.recent_skip.update(&report, skip, now);
+        }
+        if report.token >= self.latest.token {
+            self.latest = report;
+        }
+    }
+
+    /// Adds what a process has counted since its last report. Returns false for an outdated report.
+    fn add_counts(&mut self, reporter: FencingToken, counts: RunCounts) -> bool {
+        let position = self.reporters.iter().position(|(it, _)| *it == reporter);
+        let previous = position.map_or_else(RunCounts::default, |at| self.reporters[at].1);
+        let Some(added) = counts.checked_sub(previous) else {
+            return false;
+        };
+        self.runs = self.runs.saturating_add(added);
+
+        self.reporters.retain(|(it, _)| *it != reporter);
+        self.reporters.push_front((reporter, counts));
+        self.reporters.truncate(REPORTERS_MAX);
+        true
+    }
+}
+
+// === impl JobReport ===
+
+impl JobReport {
+    fn longest_text(&self) -> usize {
+        let incidents = self.last_failure.iter().chain(&self.last_skip);
+        let causes = incidents.map(|incident| incident.cause.len());
+        causes.fold(self.container.len(), usize::max)
+    }
+
+    fn describe(&self, incident: &Incident) -> String {
+        let container = self.container.escape_debug();
+        format!(
+            "{} ({container}, election {})",
+            incident.cause, self.election
+        )
+    }
+}
+
+// === impl RecentIncident ===
+
+impl RecentIncident {
+    fn update(&mut self, report: &JobReport, incident: &Incident, now: Boottime) {
+        let age = Duration::from_millis(incident.age_ms);
+        let expires_at = now + event_lifetime().saturating_sub(age);
+        if expires_at >= self.expires_at {
+            self.description = report.describe(incident);
+            self.expires_at = expires_at;
+        }
+    }
+
+    fn at(&self, now: Boottime) -> Option<String> {
+        (now < self.expires_at).then(|| self.description.clone())
+    }
+}
+
+// === impl RunCounts ===
+
+impl RunCounts {
+    fn checked_sub(self, other: Self) -> Option<Self> {
+        Some(Self {
+            succeeded: self.succeeded.checked_sub(other.succeeded)?,
+            failed: self.failed.checked_sub(other.failed)?,
+            skipped: self.skipped.checked_sub(other.skipped)?,
+        })
+    }
+
+    fn saturating_add(self, other: Self) -> Self {
+        Self {
+            succeeded: self.succeeded.saturating_add(other.succeeded),
+            failed: self.failed.saturating_add(other.failed),
+            skipped: self.skipped.saturating_add(other.skipped),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

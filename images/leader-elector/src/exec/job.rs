@@ -1,0 +1,346 @@
+//! `exec --schedule`: carries out the decisions of the [`Planner`], as a follower and as the leader.
+
+mod history;
+
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use anyhow::Result;
+use jiff::Timestamp;
+use management::LoggedReasons;
+use raft_leases::Boottime;
+use reqwest::RequestBuilder;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::leadership::Leadership;
+use super::living_leader::{self, LeaderWatch};
+use super::network::NetworkWatch;
+use super::program::{KILLED, StartFailure};
+use super::sidecar::{Lease, Sidecar};
+use super::signals::{Signals, Stop};
+use super::state_file::PublishedState;
+use super::term::{Outcome, Term};
+use crate::config::ExecConfig;
+use crate::schedule::Schedule;
+use crate::schedule::planner::{Now, Planner, Predecessor, SkipReason, Skipped, Validity};
+use history::{History, Run, RunFailure};
+
+/// Longest sleep, because timers do not follow steps of the wall clock.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+/// The report is repeated this often, in case the sidecar has restarted.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const REPORT_RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The scheduled job of this instance.
+pub(super) struct Job<'c> {
+    config: &'c ExecConfig,
+    state: &'c PublishedState,
+    planner: Planner<'c>,
+    history: watch::Sender<History<'c>>,
+    leader_watch: LeaderWatch,
+}
+
+impl<'c> Job<'c> {
+    pub(super) fn new(
+        config: &'c ExecConfig,
+        schedule: &'c Schedule,
+        state: &'c PublishedState,
+    ) -> Self {
+        let job = Self {
+            config,
+            state,
+            planner: Planner::new(schedule, Timestamp::now()),
+            history: watch::Sender::new(History::new(schedule)),
+            leader_watch: LeaderWatch::default(),
+        };
+        info!(%schedule, next = job.next_due(), "scheduled the job");
+        job
+    }
+
+    /// Follows the leader after each due time, so that a takeover can name the times that no leader has seen.
+    pub(super) async fn stand_by(
+        &mut self,
+        sidecar: &Sidecar<'_>,
+        mut state_of_newcomer: Option<&PublishedState>,
+    ) -> Infallible {
+        let mut logged_reasons = LoggedReasons::default();
+        loop {
+            let watched_since = Timestamp::now();
+            let had_due_time = self.planner.time_to_next(watched_since).is_zero();
+            self.leader_watch.wait_for_renewal(sidecar).await;
+            self.planner.note_other_leader(watched_since);
+
+            if had_due_time {
+                self.history.send_modify(History::forget_failure);
+                self.state.set_run_failed(false);
+            }
+            if let Some(state) = state_of_newcomer.take() {
+                living_leader::announce(state);
+            }
+            living_leader::compare_jobs(sidecar, &mut logged_reasons).await;
+            self.sleep_until_due().await;
+        }
+    }
+
+    /// Runs the command at each due time, until leadership is lost or this process must exit.
+    pub(super) async fn lead(
+        &mut self,
+        leadership: &Leadership<'_>,
+        sidecar: Option<&Sidecar<'_>>,
+        signals: &mut Signals,
+        network: &mut NetworkWatch,
+    ) -> Result<Outcome> {
+        self.take_over(leadership.lease());
+        let reporting = keep_reporting(self.history.subscribe(), sidecar.zip(leadership.lease()));
+        let working = async {
+            let outcome = self.run_due_times(leadership, signals, network).await?;
+            self.hold(outcome, leadership, signals).await
+        };
+        tokio::select! {
+            biased;
+            outcome = working => outcome,
+            never = reporting => match never {},
+        }
+    }
+
+    /// Whether the next leader's clock has had time to pass the last due time.
+    pub(super) fn may_resign(&self) -> bool {
+        Boottime::now() >= self.planner.resign_at()
+    }
+
+    /// The request that reports all results so far.
+    pub(super) fn report(&self, sidecar: &Sidecar<'_>, lease: &Lease) -> RequestBuilder {
+        report_request(&self.history.borrow(), sidecar, lease)
+    }
+
+    fn take_over(&mut self, lease: Option<&Lease>) {
+        let now = now();
+        let previous_end = self.leader_watch.take_lease_end();
+        let predecessor = match lease {
+            Some(lease) => {
+                self.history.send_modify(|it| it.note_lease(lease));
+                Predecessor::of(previous_end, lease.ttl, now.boot)
+            }
+            // The kernel hands a lock over as soon as its holder has exited.
+            None => Predecessor::Resigned,
+        };
+
+        let skipped = self.planner.take_over(now.wall, predecessor);
+        info!(
+            election = lease.map(|lease| lease.election.as_str()),
+            token = lease.map(|lease| lease.token.0),
+            next = self.next_due(),
+            "this instance leads; waiting for the next due time"
+        );
+        self.note_skip(skipped);
+    }
+
+    async fn run_due_times(
+        &mut self,
+        leadership: &Leadership<'_>,
+        signals: &mut Signals,
+        network: &mut NetworkWatch,
+    ) -> Result<Outcome> {
+        loop {
+            let due = match self.wait_for_start(leadership, signals, network).await? {
+                ControlFlow::Continue(due) => due,
+                ControlFlow::Break(outcome) => return Ok(outcome),
+            };
+            let outcome = self.run(due, leadership, signals, network).await?;
+            match outcome {
+                Outcome::Lost if signals.stop() == Stop::NotRequested => return Ok(outcome),
+                _ if signals.stop() == Stop::NotRequested => {}
+                Outcome::Ended(code) | Outcome::Crashed(code) => return Ok(Outcome::Ended(code)),
+                Outcome::NotStarted(failure) => return Ok(Outcome::Ended(failure.exit_code)),
+                Outcome::Lost => return Ok(Outcome::Ended(KILLED)),
+            }
+        }
+    }
+
+    /// Waits until a run must start, and returns its due time.
+    async fn wait_for_start(
+        &mut self,
+        leadership: &Leadership<'_>,
+        signals: &mut Signals,
+        network: &mut NetworkWatch,
+    ) -> Result<ControlFlow<Outcome, Timestamp>> {
+        let mut renewals = leadership.deadlines();
+        let mut pause = Duration::ZERO;
+        let reason = loop {
+            tokio::select! {
+                biased;
+                exit_code = signals.next_stop() => {
+                    return Ok(ControlFlow::Break(Outcome::Ended(exit_code?)));
+                }
+                reason = leadership.lost() => break reason,
+                () = network.lost() => break "the network is lost",
+                _ = renewals.changed() => {}
+                () = sleep(pause) => {}
+            }
+
+            let now = now();
+            let time_left = renewals.borrow().terminate_at().since(now.boot);
+            if time_left.is_zero() {
+                break "the lease was not renewed in time";
+            }
+            let decision = self.planner.decide(now, validity(leadership));
+            self.note_skip(decision.skipped);
+            if let Some(due) = decision.start {
+                return Ok(ControlFlow::Continue(due));
+            }
+
+            pause = time_left.min(SLEEP_MAX);
+            // A due time that has come, but has not started, waits for a renewal.
+            let time_to_next = self.planner.time_to_next(now.wall);
+            if !time_to_next.is_zero() {
+                pause = pause.min(time_to_next);
+            }
+        };
+        warn!(reason, "stopping the schedule");
+        Ok(ControlFlow::Break(Outcome::Lost))
+    }
+
+    /// Runs the command once, and notes its result.
+    async fn run(
+        &mut self,
+        due: Timestamp,
+        leadership: &Leadership<'_>,
+        signals: &mut Signals,
+        network: &mut NetworkWatch,
+    ) -> Result<Outcome> {
+        info!(
+            due = self.history.borrow().time(Some(due)),
+            "starting the job"
+        );
+        let started = Boottime::now();
+        let outcome = match Term::start(self.config, leadership) {
+            Ok(term) => tokio::select! {
+                biased;
+                outcome = term.run(leadership, signals, network) => outcome?,
+                never = self.keep_skipping(leadership, SkipReason::Running) => match never {},
+            },
+            // The container may have run out of processes or memory for a moment.
+            Err(error) => Outcome::NotStarted(StartFailure::of_supervisor(&error)),
+        };
+        self.skip(leadership, SkipReason::Running);
+
+        let result = match &outcome {
+            Outcome::Ended(0) => Ok(()),
+            Outcome::Ended(code) | Outcome::Crashed(code) => Err(RunFailure::ExitCode(*code)),
+            Outcome::NotStarted(failure) => Err(RunFailure::NotStarted(failure.reason.clone())),
+            Outcome::Lost => Err(RunFailure::Interrupted),
+        };
+        self.state.set_run_failed(result.is_err());
+        let run = Run {
+            due,
+            duration: Boottime::now().since(started),
+            result,
+        };
+        let next_due = self.planner.next_due();
+        self.history.send_modify(|it| it.note_run(&run, next_due));
+        Ok(outcome)
+    }
+
+    /// Waits until this instance may resign, or until a second request to stop. A first one changes the outcome.
+    async fn hold(
+        &mut self,
+        mut outcome: Outcome,
+        leadership: &Leadership<'_>,
+        signals: &mut Signals,
+    ) -> Result<Outcome> {
+        if !self.may_resign() && signals.stop() != Stop::Repeated {
+            info!(
+                "keeping the lease for a moment, so that the next leader does not repeat the last run"
+            );
+        }
+        while !self.may_resign() && signals.stop() != Stop::Repeated {
+            let time_left = self.planner.resign_at().since(Boottime::now());
+            tokio::select! {
+                () = sleep(time_left) => {}
+                exit_code = signals.next_stop() => outcome = Outcome::Ended(exit_code?),
+                never = self.keep_skipping(leadership, SkipReason::Stopping) => match never {},
+            }
+        }
+        self.skip(leadership, SkipReason::Stopping);
+        Ok(outcome)
+    }
+
+    async fn keep_skipping(
+        &mut self,
+        leadership: &Leadership<'_>,
+        reason: SkipReason,
+    ) -> Infallible {
+        loop {
+            self.sleep_until_due().await;
+            self.skip(leadership, reason);
+            // After the end of the lease, a due time stays undecided.
+            if self.planner.time_to_next(Timestamp::now()).is_zero() {
+                sleep(SLEEP_MAX).await;
+            }
+        }
+    }
+
+    async fn sleep_until_due(&mut self) {
+        loop {
+            let time_to_next = self.planner.time_to_next(Timestamp::now());
+            if time_to_next.is_zero() {
+                return;
+            }
+            sleep(time_to_next.min(SLEEP_MAX)).await;
+        }
+    }
+
+    fn skip(&mut self, leadership: &Leadership<'_>, reason: SkipReason) {
+        let skipped = self.planner.skip(now(), validity(leadership), reason);
+        self.note_skip(skipped);
+    }
+
+    fn note_skip(&self, skipped: Option<Skipped>) {
+        if let Some(skipped) = skipped {
+            self.history.send_modify(|it| it.note_skip(skipped));
+        }
+    }
+
+    fn next_due(&self) -> String {
+        self.history.borrow().time(self.planner.next_due())
+    }
+}
+
+fn now() -> Now {
+    Now {
+        wall: Timestamp::now(),
+        boot: Boottime::now(),
+    }
+}
+
+fn validity(leadership: &Leadership<'_>) -> Option<Validity> {
+    leadership.lease().map(|lease| Validity {
+        end: lease.end(),
+        ttl: lease.ttl,
+    })
+}
+
+/// Sends the history to the sidecar whenever it changes. Any response counts, including the 404 of an older sidecar.
+async fn keep_reporting(
+    mut history: watch::Receiver<History<'_>>,
+    recipient: Option<(&Sidecar<'_>, &Lease)>,
+) -> Infallible {
+    let Some((sidecar, lease)) = recipient else {
+        return std::future::pending().await;
+    };
+    loop {
+        let request = report_request(&history.borrow_and_update(), sidecar, lease);
+        let pause = match request.send().await {
+            Ok(_) => REPORT_INTERVAL,
+            Err(_) => REPORT_RETRY_PAUSE,
+        };
+        let _ = timeout(pause, history.changed()).await;
+    }
+}
+
+fn report_request(history: &History<'_>, sidecar: &Sidecar<'_>, lease: &Lease) -> RequestBuilder {
+    sidecar.job_report(&history.report(lease, &sidecar.metadata().exec_container))
+}
