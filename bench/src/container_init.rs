@@ -43,6 +43,7 @@ enum Mode {
     Default,
     InterfaceOff,
     Tee,
+    LogsDir,
 }
 
 impl Mode {
@@ -52,6 +53,7 @@ impl Mode {
             Self::Default => figure.to_owned(),
             Self::InterfaceOff => format!("{figure}, with `--interface off`"),
             Self::Tee => format!("{figure}, with `--logs tee`"),
+            Self::LogsDir => format!("{figure}, with `--logs-dir`"),
         }
     }
 
@@ -66,6 +68,7 @@ impl Mode {
             command.arg(format!("--probe-addr=127.0.0.1:{probe_port}"));
             command.arg("--admin-addr=127.0.0.1:0");
             command.args((self == Self::Tee).then_some("--logs=tee"));
+            command.args((self == Self::LogsDir).then_some("--logs-dir=logs"));
         }
         command.arg("--").args(program).stdin(Stdio::null());
         command
@@ -124,7 +127,8 @@ fn memory(bench: &Bench, report: &mut Report) -> Result<()> {
 fn output(bench: &Bench, report: &mut Report) -> Result<()> {
     report.note(
         "For the output, `cat` prints 512 MiB of log lines into a pipe, as under a container \
-         runtime. With `--logs tee` they pass through container-init; tini never touches them.",
+         runtime. With `--logs tee` they pass through container-init, and with `--logs-dir` also into files; \
+         tini never touches them.",
     );
     let line = "2026-01-01T00:00:00.000Z INFO request answered method=GET path=/index.html status=200 took_ms=3.5\n";
     let text = line.repeat(bench.scaled(OUTPUT_BYTES) / line.len());
@@ -135,13 +139,18 @@ fn output(bench: &Bench, report: &mut Report) -> Result<()> {
 
     let rounds = bench.scaled(ROUNDS);
     let results = measure_in_turn(rounds, &mut bench.both(), |init, _, figures| {
-        let command = Mode::Tee.command(init, 0, &["/bin/cat", &file]);
-        let seconds = read_output(command, text.len())?.end_after.as_secs_f64();
-        figures.add("rate", megabytes(text.len() as u64) / seconds);
+        for (mode, name) in [(Mode::Tee, "rate"), (Mode::LogsDir, "rate with files")] {
+            let mut command = mode.command(init, 0, &["/bin/cat", &file]);
+            command.current_dir(bench.dir());
+            let seconds = read_output(command, text.len())?.end_after.as_secs_f64();
+            figures.add(name, megabytes(text.len() as u64) / seconds);
+        }
         Ok(())
     })?;
     let case = Case::rate(Mode::Tee.label("Output of the program"), "MB/s");
     report.record(case.ratio_goal(TINI, 0.9), &results, "rate");
+    let case = Case::rate(Mode::LogsDir.label("Output of the program"), "MB/s");
+    report.record(case.ratio_goal(TINI, 0.45), &results, "rate with files");
     Ok(())
 }
 

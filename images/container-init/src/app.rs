@@ -8,6 +8,7 @@ mod interface;
 mod marks;
 mod panics;
 mod prepare;
+mod relays;
 mod send_signal;
 mod start;
 mod state;
@@ -17,7 +18,6 @@ mod work;
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::FromArgMatches;
@@ -29,14 +29,10 @@ use rustix::process::{Pid, getpid};
 
 use crate::config::emulation::{self, Message};
 use crate::config::{self, Args, CheckArgs, Config, OwnCommand, Switch, Target, combinations};
-use crate::output::Tee;
 use crate::signal::Signals;
 use crate::supervisor::{OWN_FAILURE, Supervisor};
 use crate::{IMAGE, metrics, spawn, trampoline, warn};
-
-/// How long the last output of the program may take to be copied during a stop, or while another process keeps a pipe
-/// open. Otherwise the output is copied completely, however slowly it is read.
-const LAST_OUTPUT_TIME: Duration = Duration::from_secs(5);
+use relays::Relays;
 
 /// Runs the process and returns its exit code.
 pub fn main() -> ExitCode {
@@ -178,9 +174,9 @@ fn run(loaded: Loaded<Args>, config: Config) -> Result<u8> {
     if loaded.args.interface == Switch::Off {
         apply_shared_flags(&loaded, &mut supervisor);
     }
-    let tee = start::tee(&loaded.args, &mut supervisor);
+    let relays = Relays::start(&loaded.args, &mut supervisor)?;
     let wants_interface = loaded.args.interface != Switch::Off;
-    let interface = start::interface_and_program(loaded, &mut supervisor, tee.as_ref())?;
+    let interface = start::interface_and_program(loaded, &mut supervisor, &relays)?;
 
     let mut exit_code = supervisor.run();
     if wants_interface {
@@ -191,9 +187,7 @@ fn run(loaded: Loaded<Args>, config: Config) -> Result<u8> {
         exit_code = interface.finish_saving(&mut supervisor, exit_code);
     }
     supervisor.program().commands.kill_all();
-    if let Some(tee) = tee {
-        finish_output(&mut supervisor, &tee);
-    }
+    relays.finish(&mut supervisor);
 
     let program = supervisor.program();
     program.is_unfinished.store(false, Ordering::Relaxed);
@@ -216,16 +210,6 @@ fn report_to_pod(supervisor: &Supervisor, exit_code: u8) {
         memory::report_failed_start(IMAGE.name, Absence::Failed);
     }
     memory::report_program_exit(exit);
-}
-
-/// Waits until the last output of the program is copied.
-fn finish_output(supervisor: &mut Supervisor, tee: &Tee) {
-    let start = Instant::now();
-    let is_copying =
-        || tee.has_last_output() || (tee.is_open() && start.elapsed() < LAST_OUTPUT_TIME);
-    if !supervisor.wait_while(LAST_OUTPUT_TIME, is_copying) {
-        warn("the end of the program's output is lost, because it was not read in time");
-    }
 }
 
 /// Prints the configuration, and looks for the program if one is given.

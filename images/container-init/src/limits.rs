@@ -14,6 +14,9 @@ use rustix::process::{Resource, getrlimit};
 /// How long the kernel may take to remove a thread that has ended.
 const THREAD_REMOVED_WITHIN: Duration = Duration::from_secs(1);
 
+/// Maximum number of descriptors that the start of the program needs.
+pub(crate) const DESCRIPTORS_OF_START: usize = 5;
+
 /// Idle threads and open files, which count towards the limits until this value is dropped.
 pub(crate) struct Reserve {
     threads: Vec<SpareThread>,

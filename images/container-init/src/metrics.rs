@@ -13,9 +13,9 @@ use management::{Chart, Families, LoggedReasons, Metric, NamedMutex, Wrapped};
 use parking_lot::Mutex;
 use rustix::process::{Pid, getpid};
 
-use crate::probe;
 use crate::process_tree::Process;
 use crate::program::Program;
+use crate::{forward, probe};
 
 /// Time limit for the program's own metrics. Prometheus times out after 10 seconds by default.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(5);
@@ -62,6 +62,8 @@ pub(crate) fn declared() -> Vec<Metric> {
     add_totals(&Totals::default(), &mut families);
     container::read(&mut families);
     add_last_save(false, &mut families);
+    add_lost_lines(0, &mut families);
+    add_datagrams(&forward::Counters::default(), &mut families);
     add_fetch_result(true, &mut families);
     families.declared()
 }
@@ -119,6 +121,27 @@ pub(crate) fn add_last_save(has_failed: bool, families: &mut Families) {
         "container_init_last_save_failed",
         "1 if the last state save failed, even before a container restart",
         has_failed,
+    );
+}
+
+pub(crate) fn add_lost_lines(count: u64, families: &mut Families) {
+    families.counter(
+        "container_init_log_lines_lost_total",
+        "Lines of the program's output that were not written to --logs-dir",
+        count,
+    );
+}
+
+pub(crate) fn add_datagrams(counters: &forward::Counters, families: &mut Families) {
+    families.counter(
+        "container_init_udp_received_total",
+        "Datagrams that the program has sent to the ports of --forward-udp",
+        &counters.received,
+    );
+    families.counter(
+        "container_init_udp_dropped_total",
+        "Datagrams of --forward-udp that could not be sent, or that the target has refused",
+        &counters.dropped,
     );
 }
 

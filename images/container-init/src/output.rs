@@ -1,4 +1,5 @@
-//! Copies the output of the program to the output of the container, and keeps its last lines, for `--logs tee`.
+//! Copies the output of the program to the output of the container. With `--logs tee` it also keeps the last lines,
+//! and with `--logs-dir` it passes all lines to the [`LogFile`].
 //!
 //! One thread for each stream copies bytes and keeps a bounded number of them. Another thread makes log lines of
 //! those a few times a second. If the program writes faster than that, lines are missing in `ctl logs`, but never in
@@ -20,6 +21,7 @@ use nix::fcntl::{self, SpliceFFlags};
 use parking_lot::Condvar;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
+use crate::log_file::{LineBuffer, LogFile};
 use streams::{DestinationKind, Route};
 pub(crate) use streams::{Streams, TerminalInput};
 
@@ -43,6 +45,14 @@ const PUBLISH_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) struct Tee {
     state: NamedMutex<State>,
     changed: Condvar,
+    copies: Copies,
+}
+
+/// Where the output goes beside the output of the container.
+pub(crate) struct Copies {
+    /// Whether the last lines are kept for `ctl logs` and for stack dumps.
+    pub(crate) keeps_lines: bool,
+    pub(crate) log_file: Option<Arc<LogFile>>,
 }
 
 #[derive(Default)]
@@ -68,10 +78,11 @@ struct Chunk {
 
 impl Tee {
     /// Starts the threads that copy, and returns the streams for the program.
-    pub(crate) fn start(input: TerminalInput) -> io::Result<(Arc<Self>, Streams)> {
+    pub(crate) fn start(input: TerminalInput, copies: Copies) -> io::Result<(Arc<Self>, Streams)> {
         let tee = Arc::new(Self {
             state: NamedMutex::new("output", State::default()),
             changed: Condvar::new(),
+            copies,
         });
         let (streams, routes) = Streams::open(input)?;
         for (stream, route) in routes.into_iter().enumerate() {
@@ -90,6 +101,9 @@ impl Tee {
 
     /// Starts the thread that adds the program's lines to the log of the management interface.
     pub(crate) fn publish_to(self: &Arc<Self>, handle: Handle) -> io::Result<()> {
+        if !self.copies.keeps_lines {
+            return Ok(());
+        }
         let tee = Arc::clone(self);
         let thread = std::thread::Builder::new().name("output-lines".to_owned());
         thread.spawn(move || tee.publish(&handle)).map(drop)
@@ -130,6 +144,7 @@ impl Tee {
     fn copy(&self, stream: usize, route: &Route) {
         let mut source = &route.source;
         let mut buffer = vec![0; CHUNK_BYTES];
+        let mut lines = LineBuffer::default();
         let mut has_failed = false;
         let mut length = 0;
         loop {
@@ -141,6 +156,7 @@ impl Tee {
                 if source.read_exact(&mut buffer[..length]).is_err() {
                     break;
                 }
+                self.write_to_file(&mut lines, &buffer[..length]);
                 self.keep_buffer(stream, &mut buffer, length);
                 continue;
             }
@@ -151,7 +167,8 @@ impl Tee {
                 Err(error) if error.kind() == Interrupted => continue,
                 Err(_) => break,
             };
-            self.keep(stream, buffer[..length].to_vec());
+            self.write_to_file(&mut lines, &buffer[..length]);
+            self.keep_copy(stream, &buffer[..length]);
             // Closing the pipe lets the program notice a closed output, as it would without this process. After other
             // errors, such as a full disk, the program goes on.
             let written = write_chunk(route, &buffer[..length]);
@@ -173,6 +190,21 @@ impl Tee {
                 Ok(()) => has_failed = false,
             }
         }
+        if let Some(log_file) = &self.copies.log_file {
+            lines.finish(|line| log_file.push(line));
+        }
+    }
+
+    fn write_to_file(&self, lines: &mut LineBuffer, chunk: &[u8]) {
+        if let Some(log_file) = &self.copies.log_file {
+            lines.add(chunk, |lines| log_file.push(lines));
+        }
+    }
+
+    fn keep_copy(&self, stream: usize, chunk: &[u8]) {
+        if self.copies.keeps_lines {
+            self.keep(stream, chunk.to_vec());
+        }
     }
 
     /// Reports lost output.
@@ -188,8 +220,8 @@ impl Tee {
 
     /// Keeps the first `length` bytes of a buffer. A full buffer is exchanged for another one, which saves a copy.
     fn keep_buffer(&self, stream: usize, buffer: &mut Vec<u8>, length: usize) {
-        if length < CHUNK_BYTES {
-            self.keep(stream, buffer[..length].to_vec());
+        if length < CHUNK_BYTES || !self.copies.keeps_lines {
+            self.keep_copy(stream, &buffer[..length]);
             return;
         }
         *buffer = self

@@ -16,6 +16,7 @@ use super::context::Context;
 use super::dump::{self, Dumper};
 use super::health::Health;
 use super::marks::Marks;
+use super::relays::Relays;
 use super::state::State;
 use super::status::{KILLED, ProgramStatus};
 use super::work::Work;
@@ -24,7 +25,6 @@ use crate::IMAGE;
 use crate::config::Args;
 use crate::hook::Hook;
 use crate::metrics::{self, Metrics};
-use crate::output::Tee;
 use crate::probe::Probe;
 use crate::signal;
 use crate::supervisor::{Event, OWN_FAILURE, Observer, Sender, Supervisor};
@@ -62,7 +62,7 @@ impl Interface {
     pub(super) fn start(
         loaded: &Loaded<Args>,
         supervisor: &mut Supervisor,
-        tee: Option<&Arc<Tee>>,
+        relays: &Relays,
     ) -> Result<Self, StartError> {
         let Loaded { args, shared, .. } = loaded;
         let mut effective = loaded.effective.clone();
@@ -111,12 +111,20 @@ impl Interface {
             handle.add_status(move |facts| metrics.describe(facts));
         }
         let measured_state = state.clone();
+        let log_file = relays.log_file.clone();
+        let datagrams = relays.forwarder.as_ref().map(|it| Arc::clone(&it.counters));
         handle.set_metrics(move |families| {
             metrics::read(&metrics, families);
             let has_failed = measured_state
                 .as_deref()
                 .is_some_and(State::has_failed_save);
             metrics::add_last_save(has_failed, families);
+            if let Some(log_file) = &log_file {
+                metrics::add_lost_lines(log_file.lost_lines(), families);
+            }
+            if let Some(datagrams) = &datagrams {
+                metrics::add_datagrams(datagrams, families);
+            }
         });
         handle.set_charts(metrics::CHARTS);
         let status = Arc::new(ProgramStatus::new(Arc::clone(&program), &args.program));
@@ -125,15 +133,10 @@ impl Interface {
         if let Some(state) = state.clone() {
             handle.add_status(move |facts| state.describe(facts));
         }
-        if let Some(tee) = tee.cloned() {
-            handle.add_status(move |facts| tee.describe(facts));
-        }
-        if let Some(Err(error)) = tee.map(|tee| tee.publish_to(handle.clone())) {
-            tracing::warn!(%error, "starting a thread failed; `ctl logs` will not show the program's output");
-        }
+        relays.report_to(&handle);
         let dumper = Dumper {
             program: Arc::clone(&program),
-            signal_and_output: args.dump_signal.zip(tee.cloned()),
+            signal_and_output: args.dump_signal.zip(relays.tee.clone()),
         };
         handle.add_admin_calls(send_signal::CALLS, Arc::clone(&context));
         handle.add_admin_calls(dump::CALLS, dumper);

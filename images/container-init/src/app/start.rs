@@ -3,54 +3,25 @@
 //! A program that runs is never terminated because of the interface. So everything that must fail the start, such as a
 //! port that the user has named, is tried before the program.
 
-use std::sync::Arc;
-
 use anyhow::Result;
 use management::{Loaded, StartError};
 use nix::errno::Errno;
 
 use super::interface::Interface;
 use super::prepare;
-use crate::config::{Args, Logs, Switch, combinations};
-use crate::limits::{self, Reserve};
-use crate::output::{Tee, TerminalInput};
+use super::relays::Relays;
+use crate::config::{Args, Switch, combinations};
+use crate::limits::{self, DESCRIPTORS_OF_START, Reserve};
 use crate::supervisor::Supervisor;
 
 /// Below this limit of processes, a program could use them all up before the interface has its threads.
 const LOW_PROCESS_LIMIT: u64 = 1000;
-/// Maximum number of descriptors that the start of the program needs.
-const DESCRIPTORS_OF_START: usize = 5;
-
-/// Starts to copy the program's output, if the settings require it.
-pub(super) fn tee(args: &Args, supervisor: &mut Supervisor) -> Option<Arc<Tee>> {
-    if args.logs == Logs::Inherit && args.dump_signal.is_none() {
-        return None;
-    }
-    let _reserved_for_program = Reserve::new(1, DESCRIPTORS_OF_START);
-    let input = if supervisor.may_relay_terminal() {
-        TerminalInput::Relayed
-    } else {
-        TerminalInput::Inherited
-    };
-    match Tee::start(input) {
-        Ok((tee, streams)) => {
-            supervisor.set_streams(streams);
-            Some(tee)
-        }
-        Err(error) => {
-            crate::warn(&format!(
-                "starting --logs tee failed: {error}; the program writes directly to the output of the container"
-            ));
-            None
-        }
-    }
-}
 
 /// Starts both. Returns `None` if the program runs without the interface, or cannot be started.
 pub(super) fn interface_and_program(
     loaded: Loaded<Args>,
     supervisor: &mut Supervisor,
-    tee: Option<&Arc<Tee>>,
+    relays: &Relays,
 ) -> Result<Option<Interface>> {
     let args = &loaded.args;
     if args.interface == Switch::Off {
@@ -63,13 +34,13 @@ pub(super) fn interface_and_program(
         if supervisor.is_finished() {
             return Ok(None);
         }
-        return Ok(Interface::start(&loaded, supervisor, tee)
+        return Ok(Interface::start(&loaded, supervisor, relays)
             .map_err(report_missing_interface)
             .ok());
     }
 
     let reserved_for_program = Reserve::new(1, DESCRIPTORS_OF_START);
-    let started = Interface::start(&loaded, supervisor, tee);
+    let started = Interface::start(&loaded, supervisor, relays);
     drop(reserved_for_program);
 
     // Without the interface, the state would be neither restored nor saved. A sidecar would have nothing to do.

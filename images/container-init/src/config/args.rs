@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -9,6 +10,7 @@ use management::duration;
 use management::settings::listen_address;
 
 use super::values::{self, Restart, StopSteps};
+use crate::forward::ForwardRule;
 use crate::hook::Hook;
 use crate::probe::{self, Probe};
 use crate::signal::{self, Signal};
@@ -102,6 +104,12 @@ pub(crate) struct Args {
         ignore_case = true
     )]
     pub(crate) logs: Logs,
+    /// Also write the program's output to rotated files in this directory, which replicas can share
+    #[arg(long, value_name = "DIR")]
+    pub(crate) logs_dir: Option<PathBuf>,
+    /// Forward a UDP port of localhost to a name that is resolved again, such as 8125=metrics:9125. Repeatable
+    #[arg(long, value_name = "PORT=HOST:PORT", value_delimiter = ',', value_parser = ForwardRule::parse)]
+    pub(crate) forward_udp: Vec<ForwardRule>,
     /// URL of the program's Prometheus metrics, to merge into /metrics
     #[arg(long, value_name = "URL", value_parser = probe::http_url)]
     pub(crate) metrics_from: Option<String>,

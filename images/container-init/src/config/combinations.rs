@@ -47,7 +47,8 @@ const USED_WHEN_IDLE: [&str; 6] = [
 ];
 
 /// Flags that are refused with `sidecar`.
-const NEED_CHILD: [&str; 7] = [
+const NEED_CHILD: [&str; 8] = [
+    "logs-dir",
     "restart",
     "wait-for",
     "dump-signal",

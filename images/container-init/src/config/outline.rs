@@ -14,7 +14,7 @@ pub(super) const HELP: Outline = Outline {
         },
     ],
     common_flags: &[
-        "stop", "restart", "wait-for", "startup", "ready", "config", "grace",
+        "stop", "restart", "wait-for", "startup", "ready", "logs-dir", "config", "grace",
     ],
     subcommand_flags: &[(
         "sidecar",
@@ -66,6 +66,15 @@ pub(super) const HELP: Outline = Outline {
                 "hook-timeout",
             ],
         ),
-        ("Logs and metrics", &["logs", "metrics-from", "dump-signal"]),
+        (
+            "Logs and metrics",
+            &[
+                "logs",
+                "logs-dir",
+                "forward-udp",
+                "metrics-from",
+                "dump-signal",
+            ],
+        ),
     ],
 };

@@ -1,4 +1,4 @@
-//! Creates the pipes or the terminal to which the program writes with `--logs tee`.
+//! Creates the pipes or the terminal to which the program writes with `--logs tee` or `--logs-dir`.
 
 use std::fs::File;
 use std::io::{self, IsTerminal};
