@@ -104,6 +104,12 @@ impl ConfigError {
         }
     }
 
+    /// The same message for another place, such as the flag from which a file was generated.
+    #[must_use]
+    pub fn moved_to(self, location: Location) -> Self {
+        Self::message(location, self.message)
+    }
+
     /// Combines several errors into one, sorted by line. Returns `None` if there are no errors.
     #[must_use]
     pub fn all(mut errors: Vec<Self>) -> Option<Self> {

@@ -5,23 +5,21 @@ mod offline;
 mod status;
 mod work;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
 use management::settings::Source;
 use management::{
-    Builder, ConfigError, Critical, Handle, Listener, LoadError, Loaded, Location, ReloadOn,
-    Signal, Subcommand, Unhealthy,
+    Builder, Critical, Handle, Listener, LoadError, Loaded, Location, ReloadOn, Signal, Subcommand,
+    Unhealthy,
 };
 use tracing::{info, warn};
 
 use crate::IMAGE;
 use crate::config::args::{self, Args};
 use crate::config::subcommands::OwnCommand;
-use crate::config::{self, Config, Pools};
+use crate::config::{self, Origin, Pools};
 use crate::reload::{reload, report_findings};
 use crate::stats_port::StatsPort;
 use crate::worker::{Command, Worker};
@@ -62,7 +60,7 @@ pub fn main() -> ExitCode {
 }
 
 /// Runs the command given on the command line.
-fn dispatch(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
+fn dispatch(mut loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     if loaded.args.version || loaded.args.describe_stats {
         return offline::describe(&loaded.args);
     }
@@ -71,46 +69,27 @@ fn dispatch(loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
     }
     match &loaded.subcommand {
         Subcommand::Run => {
-            let (path, file) = read_config_file(&loaded)?;
+            let origin = Origin::of(&loaded)?;
+            let file = origin.read()?;
+            if let Origin::Arguments(_) = origin {
+                loaded.shared.config = None;
+                // The equivalent file has this setting.
+                loaded.args.close_busy_clients = true;
+            }
             if loaded.args.test_conf {
-                offline::test_conf(&path)
+                offline::test_conf(origin.path())
             } else if loaded.args.daemonize && !loaded.args.background {
                 background::start(loaded.args.pid_file.as_deref())
             } else {
                 run(loaded, file.pools)
             }
         }
-        Subcommand::Check(_) => {
-            let (path, file) = read_config_file(&loaded)?;
-            offline::check(&path, &file)
-        }
+        Subcommand::Check(_) => offline::check(&Origin::of(&loaded)?),
         Subcommand::Own(OwnCommand::Locate(args)) => {
-            let (_, file) = read_config_file(&loaded)?;
-            offline::locate(args, &file)
+            offline::locate(args, &Origin::of(&loaded)?.read()?)
         }
         Subcommand::Own(OwnCommand::Docs(args)) => management::docs::run(args, docs::splice_all),
     }
-}
-
-/// Returns the path and the content of the configuration file.
-fn read_config_file(loaded: &Loaded<Args>) -> anyhow::Result<(PathBuf, Config)> {
-    let path = loaded
-        .shared
-        .config
-        .clone()
-        .context("missing argument --config FILE: the file that describes the pools")?;
-    if !path.exists() {
-        if management::UsualFile(args::CONFIG_FILE_OF_IMAGE).may_exist() {
-            // The mounted directory is unreadable, and this error explains why.
-            Config::load(args::CONFIG_FILE_OF_IMAGE.as_ref())?;
-        }
-        // `config::load` has accepted a missing file at the default path, because some commands need none.
-        let expected = "the configuration file does not exist; mount it at /etc/ambassador-proxy/nutcracker.yml, or set its path with --config";
-        return Err(ConfigError::message(Location::File(path, None), expected).into());
-    }
-
-    let file = Config::load(&path)?;
-    Ok((path, file))
 }
 
 /// Serves the pools until a signal or a request stops the process.

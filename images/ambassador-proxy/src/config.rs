@@ -13,8 +13,10 @@ mod conflicts;
 mod generated;
 mod keys;
 pub(crate) mod lint;
+mod origin;
 mod outline;
 mod pools;
+mod short_form;
 pub(crate) mod subcommands;
 #[cfg(test)]
 mod tests;
@@ -26,6 +28,7 @@ use management::settings::{ProcessEnvironment, yaml};
 use management::{ConfigError, FileSettings, Invocation, LoadError};
 use routing::config::PoolConfig;
 
+pub(crate) use origin::Origin;
 pub use pools::parse_pools;
 
 use crate::IMAGE;

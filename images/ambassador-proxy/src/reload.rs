@@ -3,7 +3,6 @@
 mod replacement;
 
 use std::collections::HashMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::anyhow;
@@ -13,7 +12,7 @@ use tracing::{debug, warn};
 
 use self::replacement::Obstacle;
 use crate::config::args::Args;
-use crate::config::{Config, Pools, lint};
+use crate::config::{Origin, Pools, lint};
 use crate::workers::{ReloadError, ServedPool, Workers};
 use crate::{addresses, discovery, health_check};
 
@@ -30,8 +29,7 @@ pub(crate) async fn reload(
     loaded: Loaded<Args>,
     moved_max: f64,
 ) -> anyhow::Result<Reloaded> {
-    let path = loaded.shared.config.as_deref().unwrap_or(Path::new(""));
-    let pools = Config::load(path)?.pools;
+    let pools = Origin::of(&loaded)?.read()?.pools;
     report_findings(&pools);
     let pools = discovery::prepare(pools, &workers.pools()).await;
     // Without this, requests to servers with new host names would fail until the names are looked up.

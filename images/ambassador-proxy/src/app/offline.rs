@@ -8,10 +8,10 @@ use std::process::ExitCode;
 use anyhow::Context;
 use serde::Serialize;
 
-use crate::config::Config;
 use crate::config::args::{Args, asks_for_commit};
 use crate::config::lint::lint;
 use crate::config::subcommands::LocateArgs;
+use crate::config::{Config, Origin};
 use crate::{IMAGE, NUTCRACKER_VERSION, locate, stats_port};
 
 /// How `locate` prints a key.
@@ -45,9 +45,16 @@ pub(super) fn test_conf(path: &Path) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints settings that may not do what the user wants, and the number of pools and servers (`check`).
-pub(super) fn check(path: &Path, file: &Config) -> anyhow::Result<ExitCode> {
+/// Prints settings that may not do what the user wants, and the number of pools and servers (`check`). For
+/// servers as arguments, prints only the equivalent file, so that the output can be saved.
+pub(super) fn check(origin: &Origin) -> anyhow::Result<ExitCode> {
+    let file = origin.read()?;
+    let path = origin.path();
     let mut out = std::io::stdout().lock();
+    if let Origin::Arguments(text) = origin {
+        write!(out, "{text}")?;
+        return Ok(ExitCode::SUCCESS);
+    }
     for warning in &file.warnings {
         writeln!(out, "{warning}")?;
     }

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::bail;
-use clap::Command;
+use clap::{Arg, ArgAction, Command};
 use management::{bytes, duration};
 
 use crate::{IMAGE, NUTCRACKER_VERSION};
@@ -29,7 +29,15 @@ const MEMORY_PARTS: u64 = 4;
 /// The flags of this image. Their comments are the texts of `--help`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Number of worker threads. 0 means one per available CPU, up to 4
+    /// Servers in place of a file: redis://HOST[:PORT] or memcached://HOST[:PORT]
+    #[arg(value_name = "SERVER")]
+    pub servers: Vec<String>,
+
+    /// IP address for the clients of SERVER arguments, optionally with a port. :: is all addresses, as in the image
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1", value_parser = HostOrAddress::parse)]
+    pub listen: HostOrAddress,
+
+    /// Worker threads. 0 means one per available CPU, up to 4
     #[arg(long, value_name = "N", default_value = "0", value_parser = workers)]
     pub workers: usize,
 
@@ -80,8 +88,8 @@ pub(crate) struct Args {
     pub stats_port: u16,
 
     /// IP address of the statistics port. :: serves both IPv4 and IPv6, and so does :PORT, which replaces --stats-port
-    #[arg(short = 'a', long, value_name = "ADDR", default_value = "0.0.0.0", value_parser = StatsAddr::parse)]
-    stats_addr: StatsAddr,
+    #[arg(short = 'a', long, value_name = "ADDR", default_value = "0.0.0.0", value_parser = HostOrAddress::parse)]
+    stats_addr: HostOrAddress,
 
     /// Ignored; accepted for nutcracker compatibility
     #[arg(
@@ -112,6 +120,17 @@ pub(crate) fn command() -> Command {
     management::command::<Args>(&IMAGE)
         .disable_version_flag(true)
         .infer_long_args(true)
+        .subcommand_precedence_over_arg(true)
+        // `mut_subcommand` would move `check` to the end of the list.
+        .mut_subcommands(|subcommand| match subcommand.get_name() {
+            "check" => subcommand.arg(
+                Arg::new("servers")
+                    .value_name("SERVER")
+                    .action(ArgAction::Append)
+                    .help("Servers for which to print the equivalent configuration file"),
+            ),
+            _ => subcommand,
+        })
         .mut_arg("config", |arg| {
             arg.short('c')
                 .visible_alias("conf-file")
@@ -164,14 +183,14 @@ pub(crate) fn asks_for_commit() -> bool {
     !is_nutcracker && words.any(|word| word == "--version")
 }
 
-/// The value of `--stats-addr`.
+/// An address to listen on, whose port may come from elsewhere.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum StatsAddr {
+pub(crate) enum HostOrAddress {
     Ip(IpAddr),
     WithPort(SocketAddr),
 }
 
-impl StatsAddr {
+impl HostOrAddress {
     fn parse(text: &str) -> Result<Self, &'static str> {
         if let Ok(ip) = text.parse() {
             return Ok(Self::Ip(ip));
@@ -180,15 +199,19 @@ impl StatsAddr {
             .map(Self::WithPort)
             .map_err(|_| "expected an IP address such as 127.0.0.1 or ::, or :PORT")
     }
+
+    pub(super) fn with_default_port(self, port: u16) -> SocketAddr {
+        match self {
+            Self::Ip(ip) => SocketAddr::new(ip, port),
+            Self::WithPort(address) => address,
+        }
+    }
 }
 
 impl Args {
     /// Where the statistics are served. `None` if they are disabled.
     pub(crate) fn stats_listen(&self) -> Option<SocketAddr> {
-        let address = match self.stats_addr {
-            StatsAddr::Ip(ip) => SocketAddr::new(ip, self.stats_port),
-            StatsAddr::WithPort(address) => address,
-        };
+        let address = self.stats_addr.with_default_port(self.stats_port);
         (self.stats_port != 0 && address.port() != 0).then_some(address)
     }
 

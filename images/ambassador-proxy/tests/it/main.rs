@@ -41,6 +41,7 @@ mod replacement;
 mod replicas;
 mod sentinel;
 mod sentinel_shards;
+mod short_form;
 mod shutdown;
 mod support;
 mod tls;

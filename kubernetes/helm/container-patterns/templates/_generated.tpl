@@ -117,7 +117,7 @@ spec:
 {{- end }}
 
 {{- define "container-patterns.keys.container-init" }}
-admin-addr admin-socket admin-token-file check-every check-timeout drain dump-signal exit-map exit-on-network-loss grace group hook-timeout idle ignore-resize interface live log log-format logs metrics-from operate-token-file pod-page pre-drain probe-addr process read-token-file ready replicate replicate-api replicate-max replicate-secret-file restart restore restore-after-startup rewrite save save-after-exit save-dir startup stop undrain wait-for wait-timeout watch-interval
+admin-addr admin-socket admin-token-file check-every check-timeout drain dump-signal exit-map exit-on-network-loss forward-udp grace group hook-timeout idle ignore-resize interface live log log-format logs logs-dir metrics-from operate-token-file pod-page pre-drain probe-addr process read-token-file ready replicate replicate-api replicate-max replicate-secret-file restart restore restore-after-startup rewrite save save-after-exit save-dir startup stop undrain wait-for wait-timeout watch-interval
 {{- end }}
 
 {{- define "container-patterns.components.leader-elector" }}
