@@ -67,7 +67,10 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
         Subcommand::Run | Subcommand::Own(OwnSubcommand::Run) => {
             run(&loaded, config()?, Mode::Follow)
         }
-        Subcommand::Check(_) => Ok(commands::check(&config()?)),
+        Subcommand::Check(_) => Ok(commands::check(
+            &config()?,
+            config::equivalent_file(&loaded.args),
+        )),
         Subcommand::Own(OwnSubcommand::Drain(format)) => {
             let summary = if format.json {
                 Summary::Json

@@ -6,6 +6,7 @@ mod file;
 mod generated;
 mod keys;
 mod outline;
+mod short_form;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,7 +25,9 @@ use crate::times::Descriptions;
 pub(crate) use args::{Args, OwnSubcommand, command};
 pub(crate) use file::read_settings;
 pub(crate) use object_storage::StoreConfig;
+pub(crate) use short_form::equivalent_file;
 
+const USUAL_FILE: UsualFile = UsualFile("/etc/log-sidecar/log-sidecar.yml");
 /// The placeholders that come from the environment, unless the path of a log has them.
 pub(crate) const PROCESS_NAMES: [&str; 3] = ["namespace", "pod", "host"];
 
@@ -158,12 +161,15 @@ impl Config {
         file::load(path, &ProcessEnvironment)
     }
 
-    /// Reads the file, and lets the flags replace its keys.
+    /// Reads the file or `--store`, and lets the other flags replace its keys.
     ///
     /// # Errors
     /// See [`Config::load`].
     pub(crate) fn of(loaded: &Loaded<Args>) -> Result<Self, ConfigError> {
-        let mut config = Self::load(loaded.shared.config.as_deref())?;
+        let mut config = match equivalent_file(&loaded.args) {
+            Some(text) => short_form::load(loaded, &text)?,
+            None => Self::load(loaded.shared.config.as_deref())?,
+        };
         if let Some(state) = &loaded.args.state_dir {
             config.state.clone_from(state);
         }
@@ -176,7 +182,7 @@ impl Config {
 /// # Errors
 /// A value is invalid, or the user requested the help text.
 pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
-    UsualFile("/etc/log-sidecar/log-sidecar.yml").load(command, needs_file, |command| {
+    USUAL_FILE.load(command, needs_file, |command| {
         let argv = std::env::args_os();
         management::load(&IMAGE, command, argv, &ProcessEnvironment, read_settings)
     })

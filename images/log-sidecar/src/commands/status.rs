@@ -117,7 +117,8 @@ pub(super) async fn status(args: &CommonArgs, config: &Config) -> Result<bool> {
 /// Lists the files that would be saved, and those that cannot be read. Unreadable files do not make the
 /// configuration invalid, because their permissions may change.
 #[must_use]
-pub(crate) fn check(config: &Config) -> ExitCode {
+/// With an `equivalent_file`, the output is that file, and the report becomes its comments.
+pub(crate) fn check(config: &Config, equivalent_file: Option<String>) -> ExitCode {
     for warning in &config.warnings {
         warn(warning);
     }
@@ -189,6 +190,12 @@ pub(crate) fn check(config: &Config) -> ExitCode {
         report += &format!("not read: {}: {reason}\n", path.display());
     }
 
+    if let Some(mut text) = equivalent_file {
+        for line in report.lines() {
+            text += &format!("# {}\n", line.replace(char::is_control, " "));
+        }
+        report = text;
+    }
     // The exit code is valid even if the reader of the output has exited.
     let _ = io::stdout().write_all(report.as_bytes());
     ExitCode::SUCCESS

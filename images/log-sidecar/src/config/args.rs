@@ -16,6 +16,11 @@ use crate::times::{self, TimeArg, TimeFormat};
 /// The flags that only this image has. Lists of logs are easier to write in a file.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
+    /// Save the logs below /logs to this store, without a configuration file: s3://BUCKET/PREFIX, gs://…, az://… or
+    /// file:///DIR
+    #[arg(long, value_name = "URL")]
+    pub(crate) store: Option<String>,
+
     /// Directory for the journal; overrides `state`. Set it if the log directory is read-only
     #[arg(long, value_name = "DIR")]
     pub(crate) state_dir: Option<PathBuf>,
@@ -269,7 +274,7 @@ fn line_pattern(text: &str) -> Result<Regex, regex::Error> {
 
 /// Hides the flags that have no effect on a command that only reads or changes the store.
 fn without_flags_of_process(command: Command) -> Command {
-    help::show_only(command, &["config", "state-dir"])
+    help::show_only(command, &["config", "store", "state-dir"])
 }
 
 // === impl Args ===

@@ -39,10 +39,15 @@ pub(crate) fn read_settings(path: &Path) -> Result<FileSettings, ConfigError> {
 
 pub(super) fn load(path: Option<&Path>, env: &dyn Environment) -> Result<Config, ConfigError> {
     let Some(path) = path else {
-        let message = "no configuration: name a configuration file with `logs` and `store`: --config FILE, or mount it at /etc/log-sidecar/log-sidecar.yml";
+        let message = "no configuration: name a configuration file with `logs` and `store`: --config FILE, or mount it at /etc/log-sidecar/log-sidecar.yml; or save the logs below /logs with --store URL";
         return Err(ConfigError::message(Location::Start, message));
     };
-    let root = Node::parse(path, &read_file(path)?)?;
+    parse(path, &read_file(path)?, env)
+}
+
+/// Reads the text of a file. `path` is only used in messages.
+pub(super) fn parse(path: &Path, text: &str, env: &dyn Environment) -> Result<Config, ConfigError> {
+    let root = Node::parse(path, text)?;
     let top = Field::top(path, &root);
     top.require(
         "store",

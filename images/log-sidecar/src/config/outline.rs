@@ -13,7 +13,7 @@ pub(super) const HELP: Outline = Outline {
             arguments: "cat --config log-sidecar.yml --since 1h --grep ERROR",
         },
     ],
-    common_flags: &["state-dir", "config", "log"],
+    common_flags: &["store", "state-dir", "config", "log"],
     subcommand_flags: &[(
         "cat",
         &[

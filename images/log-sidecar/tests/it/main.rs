@@ -39,6 +39,7 @@ mod rollers;
 mod rotation;
 mod searching;
 mod selection;
+mod short_form;
 mod starvation;
 mod stores;
 mod verdict;
