@@ -1,6 +1,6 @@
 #!/bin/sh
 # Runs a command, and copies its standard output and error to a log file that log-sidecar can save.
-# docs/compose.md has a complete Compose file, and docs/log-sidecar/stdout.md the limits.
+# It remains for existing projects. New ones use `container-init --logs-dir`: see docs/log-sidecar/stdout.md.
 #
 #   container-init -- sh log-stdout.sh FILE COMMAND [ARGUMENT...]
 #
@@ -23,13 +23,23 @@ own_address() {
             ;;
         esac
     done </etc/hosts
-    echo "log-stdout.sh: /etc/hosts has no address for $host; remove {address} from $log" >&2
-    return 1
+    echo "log-stdout.sh: /etc/hosts has no address for $host; using that name in $log" >&2
+    echo "$host"
 }
 
 case $log in
 *'{address}'*) log=${log%%'{address}'*}$(own_address)${log#*'{address}'} ;;
 esac
+
+is_writable() {
+    (: >>"$1") 2>/dev/null
+}
+
+# An earlier container with another user may own the log. A pattern such as `*.log*` matches the other name too.
+if ! is_writable "$log" && is_writable "$log.user$(id -u)"; then
+    log=$log.user$(id -u)
+    echo "log-stdout.sh: the log is not writable; using $log" >&2
+fi
 
 # Discards input until a write to the log succeeds, and fails if the input ends first. The failed write may have left
 # half a line, so the next one begins with a line end.
@@ -84,9 +94,18 @@ copy_and_rotate() {
 }
 
 # A named pipe lets the command replace this shell, so that it gets the signals and sets the exit code.
-pipe=$(dirname "$log")/.$(basename "$log").pipe
-rm -f "$pipe"
-mkfifo "$pipe"
+pipe=
+for dir in "$(dirname "$log")" /tmp /dev/shm; do
+    candidate=$dir/.$(basename "$log").pipe
+    if rm -f "$candidate" 2>/dev/null && mkfifo -m 600 "$candidate" 2>/dev/null; then
+        pipe=$candidate
+        break
+    fi
+done
+if [ -z "$pipe" ]; then
+    echo "log-stdout.sh: no directory is writable, so the output is not copied to $log" >&2
+    exec "$@"
+fi
 
 # When the command has exited, container-init sends SIGTERM and waits. The copy ends by itself after the last line.
 (

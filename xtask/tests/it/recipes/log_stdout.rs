@@ -1,4 +1,4 @@
-//! Runs `log-stdout.sh` on a volume that is full for a while.
+//! Runs `log-stdout.sh` on volumes that are full or not writable.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -43,4 +43,30 @@ fn the_first_line_after_a_full_volume_is_saved_whole() {
     assert!(script.wait().expect("an exit status").success());
     assert_eq!(output, "lost\none\ntwo\n");
     assert_eq!(fs::read_to_string(&log).expect("the log"), "lo\none\ntwo\n");
+}
+
+#[test]
+fn a_log_that_cannot_be_written_never_stops_the_command() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let run = |log: &str| {
+        let mut script = Command::new("sh");
+        script.arg(root().join("compose/sidecars/log-stdout.sh"));
+        let output = script
+            .arg(dir.path().join(log))
+            .args(["echo", "order"])
+            .output();
+        let output = output.expect("sh");
+        assert!(
+            output.status.success() && output.stdout == b"order\n",
+            "{output:?}"
+        );
+    };
+    run("missing/app.log");
+
+    // Not even root can append to a directory.
+    fs::create_dir(dir.path().join("app.log")).expect("a directory");
+    run("app.log");
+    let user = std::os::unix::fs::MetadataExt::uid(&dir.path().metadata().expect("a directory"));
+    let other_log = dir.path().join(format!("app.log.user{user}"));
+    assert_eq!(fs::read_to_string(other_log).expect("a log"), "order\n");
 }
