@@ -18,7 +18,7 @@ const OF_THE_COMPOSE_GUIDE: &[&str] = &[
 /// Filters for the tests that belong to no recipe, with the images that each runs. The tests that run all images
 /// together are not listed, so no selection of images includes them.
 const OTHER_TESTS: [(&str, &[&str]); 15] = [
-    ("manual::one_of_three_crons", &["leader-elector"]),
+    ("manual::scheduled_job::", &["leader-elector"]),
     ("manual::breakages::of_", OF_THE_COMPOSE_GUIDE),
     ("manual::compose_guide::", OF_THE_COMPOSE_GUIDE),
     ("manual::pods::", OF_THE_COMPOSE_GUIDE),

@@ -1,6 +1,7 @@
 """Counts each sale twice: with the statsd package, and on the /metrics endpoint of prometheus_client."""
 
 import base64
+import sys
 import threading
 from http.server import ThreadingHTTPServer
 
@@ -8,7 +9,7 @@ import statsd
 from journal import HOST, repeat, setting
 from prometheus_client import Counter, Gauge, MetricsHandler
 
-pushed = statsd.StatsClient("metrics", 8125)
+pushed = statsd.StatsClient(sys.argv[1] if sys.argv[1:] else "metrics", 8125)
 pulled = Counter("pulled_sales", "Sales", ["host"]).labels(HOST)
 stock = Gauge("stock", "Items in stock", ["product"])
 product_count = 0

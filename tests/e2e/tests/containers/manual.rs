@@ -14,9 +14,12 @@ use anyhow::{Result, ensure};
 use self::reader::Reader;
 
 const GUIDE: &str = "docs/compose.md";
+const COMPLETE_FILE: &str = "The complete file";
 const POD_GUIDE: &str = "docs/fragments.md";
 /// A restart uploads the pending lines at once.
 const SAVED_LOGS: &str = "logs=$(docker ps -q --filter 'name=demo.logs'); docker restart $logs; docker exec $logs /log-sidecar cat";
+/// Saves the file that is equivalent to the arguments in the proxy's README.
+const PROXY_FILE: &str = "mkdir -p proxy; docker run --rm ambassador-proxy:0.1.0 check redis://redis-0 redis://redis-1 > proxy/nutcracker.yml";
 /// Counts the containers that run cron. The placeholder's `cron` is `sleep`.
 const RUNNING_CRONS: &str =
     "for id in $(docker compose ps -q cron); do docker top $id -o pid,comm; done | grep -c sleep";
@@ -27,22 +30,22 @@ fn after(page: &str) -> Result<Reader> {
     Ok(reader)
 }
 
-/// A project with the files of the Compose guide, in which nothing runs yet.
-fn with_files_of_the_guide() -> Result<Reader> {
-    let reader = Reader::new()?.with_patterns()?;
-    reader.save_files_of(GUIDE)?;
-    reader.run_without_docker(GUIDE)?;
+/// A project with the guide's complete file, in which nothing runs yet.
+fn with_file_of_the_guide() -> Result<Reader> {
+    let reader = Reader::new()?;
+    reader.save_files_of_section(GUIDE, COMPLETE_FILE)?;
     Ok(reader)
 }
 
-fn after_the_guide() -> Result<Reader> {
+/// A project with configuration files and scripts, as users have copied it. Nothing runs yet.
+fn with_copied_project() -> Result<Reader> {
     let reader = Reader::new()?.with_patterns()?;
-    reader.follow(GUIDE)?;
+    reader.save_copied_project()?;
     Ok(reader)
 }
 
 fn after_the_pod_guide() -> Result<Reader> {
-    let reader = with_files_of_the_guide()?;
+    let reader = Reader::new()?.with_patterns()?;
     reader.follow(POD_GUIDE)?;
     Ok(reader)
 }
@@ -69,15 +72,13 @@ fn check_django(reader: &Reader) -> Result<()> {
 
 #[test]
 fn django_in_compose() -> Result<()> {
-    let reader = Reader::new()?.with_patterns()?;
+    let reader = with_file_of_the_guide()?;
     if reader.uses_podman() {
-        // These differences are listed in docs/docker.md.
-        reader.save_files_of(GUIDE)?;
-        reader.run("sed -i s/127.0.0.11/10.199.0.1/ web/app.conf")?;
-        reader.run(&reader.commands_with(GUIDE, "up -d")?)?;
+        // podman-compose has no `ps --format`, and stops all services at once.
+        reader.run("docker compose up -d")?;
         return check_django(&reader);
     }
-    reader.follow(GUIDE)?;
+    reader.follow_section(GUIDE, COMPLETE_FILE)?;
     check_django(&reader)?;
 
     let in_flight = reader.run(
@@ -91,9 +92,20 @@ fn django_in_compose() -> Result<()> {
 }
 
 #[test]
-fn one_of_three_crons_runs() -> Result<()> {
-    let reader = with_files_of_the_guide()?;
-    reader.run("docker compose up -d cron")?;
+fn django_as_users_have_copied_it() -> Result<()> {
+    let reader = with_copied_project()?;
+    if reader.uses_podman() {
+        // nginx needs the name server of the network's gateway there.
+        reader.run("sed -i s/127.0.0.11/10.199.0.1/ web/app.conf; docker compose up -d")?;
+        return check_django(&reader);
+    }
+    reader.run("docker compose up -d")?;
+    reader.wait_for(
+        "sh patterns/compose/sidecars/status.sh",
+        "All services work",
+    )?;
+    check_django(&reader)?;
+
     reader.wait_for(RUNNING_CRONS, "1")?;
     reader.wait_for("docker compose ps -q cron | wc -l", "3")?;
     reader.run(
@@ -112,9 +124,7 @@ fn one_of_three_crons_runs() -> Result<()> {
 
 #[test]
 fn django_in_plain_docker() -> Result<()> {
-    let reader = with_files_of_the_guide()?;
-    reader.follow("docs/docker.md")?;
-    check_django(&reader)
+    check_django(&after("docs/docker.md")?)
 }
 
 #[test]
@@ -129,6 +139,23 @@ fn django_with_fragments() -> Result<()> {
 fn ambassador_proxy_readme() -> Result<()> {
     let reader = after("images/ambassador-proxy/README.md")?;
     reader.run("docker compose up -d")?;
+    let through_proxy = "docker compose exec -T redis-0 redis-cli -h proxy";
+    reader.wait_for(
+        &format!("{through_proxy} mset a 1 b 2 c 3 d 4 e 5 f 6"),
+        "OK",
+    )?;
+
+    // Django needs two more settings, and so a file.
+    reader.run(PROXY_FILE)?;
+    reader.run(
+        r"sed -i 's/^  redis: true$/&\n  split_transactions: true\n  keyspace_commands: true/' proxy/nutcracker.yml
+          sed -i 's|command: redis://.*|volumes: [./proxy:/etc/ambassador-proxy]|' compose.yml
+          docker compose up -d",
+    )?;
+    reader.wait_for(
+        &format!("{through_proxy} mget a b c d e f | xargs"),
+        "1 2 3 4 5 6",
+    )?;
     reader.wait_for(&get_in_app("127.0.0.1:8000/prices"), "6 None")
 }
 
@@ -182,7 +209,7 @@ fn log_sidecar_quickstart() -> Result<()> {
 fn metrics_adapter_readme() -> Result<()> {
     let reader = after("images/metrics-adapter/README.md")?;
     reader.run("docker compose up -d")?;
-    let send = "docker compose exec -T app bash -c 'echo \"carts:2|g\" > /dev/udp/metrics/8125'";
+    let send = "docker compose exec -T app bash -c 'echo \"carts:2|g\" > /dev/udp/localhost/8125'";
     reader.wait_for(
         &format!("{send}; curl -s localhost:9102/metrics"),
         "carts 2",

@@ -75,8 +75,41 @@ fn the_paragraph_before_each_block_names_its_form() {
 }
 
 #[test]
-fn the_guide_prints_one_compose_file() {
-    assert_eq!(blocks(GUIDE).iter().filter(|it| is_compose(it)).count(), 1);
+fn the_steps_of_the_guide_lead_to_its_short_complete_file() {
+    let complete = steps_of_the_guide().pop().expect("a step");
+    assert!(
+        blocks(GUIDE).contains(&complete),
+        "the steps give:\n{complete}"
+    );
+    assert!(complete.lines().count() <= 35);
+    assert!(!complete.contains("./"), "it needs no other file");
+}
+
+/// The guide's first file, and that file after each `diff` block.
+fn steps_of_the_guide() -> Vec<String> {
+    let mut steps = vec![blocks(GUIDE).remove(0)];
+    for rest in read(GUIDE).split("```diff\n").skip(1) {
+        let (diff, _) = rest.split_once("```").expect("the end of the block");
+        let mut lines: Vec<&str> = steps[steps.len() - 1].lines().collect();
+        let mut position = 0;
+        for (mark, line) in diff.lines().map(|line| line.split_at(1)) {
+            if mark == "+" {
+                lines.insert(position, line);
+            } else {
+                position += lines[position..]
+                    .iter()
+                    .position(|it| *it == line)
+                    .expect(line);
+            }
+            if mark == "-" {
+                lines.remove(position);
+            } else {
+                position += 1;
+            }
+        }
+        steps.push(lines.join("\n") + "\n");
+    }
+    steps
 }
 
 #[test]
@@ -127,7 +160,13 @@ fn pages() -> Vec<String> {
 fn compose_files() -> Vec<(String, Value)> {
     let mut found = Vec::new();
     for page in pages() {
-        for block in blocks(&page) {
+        // The guide's other files are not complete by themselves.
+        let blocks = if page == GUIDE {
+            steps_of_the_guide()
+        } else {
+            blocks(&page)
+        };
+        for block in blocks {
             if is_compose(&block) {
                 let block = block.replace("!reset ", "");
                 found.push((page.clone(), serde_saphyr::from_str(&block).expect(&page)));

@@ -1,5 +1,5 @@
 # A pod without fragments, with a singleton cron outside it. Users have copied this file, so it must keep working
-# unchanged. The configuration files and the token are those of docs/compose.md.
+# unchanged. The configuration files and the token are those of ../copied.
 x-sidecar: &sidecar
   network_mode: service:pod
   depends_on: {pod: &pod {condition: service_started, restart: true}}

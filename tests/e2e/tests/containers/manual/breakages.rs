@@ -1,4 +1,4 @@
-//! Breaks the projects that the Compose guides print, and expects the status to name each cause in time.
+//! Breaks the pod of the manual and a project that users have copied, and expects the status to name each cause in time.
 //!
 //! The modules that are named after images are the rows of the table of routine operations. Each test is a cell, and its
 //! name begins with the operation.
@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
-use super::{GUIDE, Reader, after_the_guide, after_the_pod_guide};
+use super::{PROXY_FILE, Reader, after_the_pod_guide, with_copied_project};
 
 const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 const PROXY: &str = "proxy /ambassador-proxy";
@@ -34,18 +34,13 @@ const METRICS: &str = "metrics /metrics-adapter";
 /// Commands that break something, the service and binary that notice it, and a part of the finding. Nothing is repaired.
 type Breakage = (&'static str, &'static str, &'static str);
 
-const IN_BOTH_PROJECTS: [Breakage; 8] = [
+const IN_BOTH_PROJECTS: [Breakage; 6] = [
     (
         "docker compose exec -T redis redis-cli config set maxmemory 1",
         PROXY,
         "OOM",
     ),
     ("docker compose kill redis", PROXY, "keeps failing: "),
-    (
-        "sed -i s/timeout/timout/ proxy/*.yml; docker compose kill -s HUP proxy",
-        PROXY,
-        "did you mean timeout?",
-    ),
     (
         "docker compose exec -T app bash -c 'printf %05000d 0 > /dev/tcp/$0/8125' $(grep -oP -- \"--statsd-host \\K\\w+\" compose.yml)",
         METRICS,
@@ -55,11 +50,6 @@ const IN_BOTH_PROJECTS: [Breakage; 8] = [
         "docker compose exec -T app bash -c 'echo a=1 > /dev/udp/$0/8125' $(grep -oP -- \"--statsd-host \\K\\w+\" compose.yml)",
         METRICS,
         "a=1",
-    ),
-    (
-        "sed -i 's|}]|}, {stream: jobs, path: /logs/jobs.txt}]|' log-sidecar/*.yml; docker compose kill -s HUP logs",
-        LOGS,
-        "no log file matches /logs/jobs.txt",
     ),
     (
         "docker compose exec -T app ln -s /dev/stdout /logs/linked.log",
@@ -95,15 +85,28 @@ fn check(reader: &Reader, own: &[Breakage]) -> Result<()> {
 }
 
 #[test]
-fn of_the_guide() -> Result<()> {
-    let reader = after_the_guide()?;
+fn of_a_project_with_files() -> Result<()> {
+    let reader = with_copied_project()?;
+    reader.run("docker compose up -d")?;
     check(
         &reader,
-        &[(
-            "sed -i 's|, \"/var/lib/log-sidecar\"||' compose.yml; docker compose rm -sfv logs; docker compose up -d --no-deps logs",
-            LOGS,
-            "on no volume",
-        )],
+        &[
+            (
+                "sed -i s/timeout/timout/ proxy/*.yml; docker compose kill -s HUP proxy",
+                PROXY,
+                "did you mean timeout?",
+            ),
+            (
+                "sed -i 's|}]|}, {stream: jobs, path: /logs/jobs.txt}]|' log-sidecar/*.yml; docker compose kill -s HUP logs",
+                LOGS,
+                "no log file matches /logs/jobs.txt",
+            ),
+            (
+                "sed -i 's|, \"/var/lib/log-sidecar\"||' compose.yml; docker compose rm -sfv logs; docker compose up -d --no-deps logs",
+                LOGS,
+                "on no volume",
+            ),
+        ],
     )
 }
 
@@ -115,7 +118,7 @@ fn of_the_fragments() -> Result<()> {
         &reader,
         &[
             (
-                "docker compose restart --no-deps proxy",
+                "sed -i s,redis://redis$,redis://redis/1, compose.yml; docker compose up -d --no-deps proxy",
                 POD,
                 "its configuration is invalid",
             ),

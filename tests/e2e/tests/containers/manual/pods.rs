@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 
 use super::{
     POD_GUIDE, RUNNING_CRONS, Reader, SAVED_LOGS, after_the_pod_guide, check_django,
-    with_files_of_the_guide,
+    with_copied_project,
 };
 
 /// Saves a file of `applications/django/pod` in the project.
@@ -17,7 +17,7 @@ fn copy(reader: &Reader, file: &str, name_in_project: &str) -> Result<()> {
 
 /// Starts the pod with a singleton cron.
 fn copied_pod() -> Result<Reader> {
-    let reader = with_files_of_the_guide()?;
+    let reader = with_copied_project()?;
     copy(&reader, "compose.yml", "compose.yml")?;
     reader.run("docker compose up -d")?;
     wait_for_healthy_pod(&reader, 5)?;

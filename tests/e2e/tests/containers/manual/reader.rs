@@ -25,7 +25,7 @@ use super::placeholders;
 const PORTS: [u16; 11] = [
     4040, 4050, 4051, 4052, 8000, 8080, 8125, 8650, 9102, 9125, 9671,
 ];
-/// The first three numbers of the subnet that the pages give to a project.
+/// The first three numbers of the fixed subnet of a copied project.
 const SUBNET: &str = "10.199.0";
 const OUTPUT_WITHIN: Duration = Duration::from_secs(90);
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
@@ -143,6 +143,45 @@ impl Reader {
             .iter()
             .try_for_each(|step| self.take(step))
             .context(page.to_owned())
+    }
+
+    /// Takes the steps below one heading of a page.
+    pub(super) fn follow_section(&self, page: &str, heading: &str) -> Result<()> {
+        let steps = self.steps_of_section(page, heading)?;
+        steps.iter().try_for_each(|step| self.take(step))
+    }
+
+    /// Saves the files below one heading of a page, and runs none of its commands.
+    pub(super) fn save_files_of_section(&self, page: &str, heading: &str) -> Result<()> {
+        let mut steps = self.steps_of_section(page, heading)?;
+        steps.retain(|step| matches!(step, Step::Save { .. }));
+        steps.iter().try_for_each(|step| self.take(step))
+    }
+
+    fn steps_of_section(&self, page: &str, heading: &str) -> Result<Vec<Step>> {
+        let text = self.read(page)?;
+        let mut sections = text.split("\n## ");
+        let section = sections.find(|section| section.starts_with(heading));
+        Ok(steps(
+            section.with_context(|| format!("{page} lacks {heading}"))?,
+        ))
+    }
+
+    /// Saves the files of `applications/django/copied`, and creates its token.
+    pub(super) fn save_copied_project(&self) -> Result<()> {
+        let directory = e2e::root().join("tests/e2e/applications/django/copied");
+        for file in [
+            "compose.yml",
+            "proxy/nutcracker.yml",
+            "log-sidecar/log-sidecar.yml",
+            "web/app.conf",
+        ] {
+            self.save(file, &fs::read_to_string(directory.join(file))?)?;
+        }
+        self.run(
+            "mkdir api; openssl rand -hex 16 > api/token; chmod -R a+rX api proxy log-sidecar web",
+        )
+        .map(drop)
     }
 
     /// Follows an image's quickstart, with its how-to guides before the cleanup.

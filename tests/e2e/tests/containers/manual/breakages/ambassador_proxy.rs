@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use anyhow::{Result, ensure};
 
+use super::PROXY_FILE;
 use super::deployment::{Deployment, cell};
 use super::journal::Journal;
 use super::retry::eventually;
@@ -23,6 +24,17 @@ fn prepare(it: &Deployment) -> Result<()> {
         )?;
     }
     it.client("app", "carts.py")
+}
+
+/// Moves the README's proxy from its arguments to the equivalent file.
+fn prepare_with_file(it: &Deployment) -> Result<()> {
+    prepare(it)?;
+    it.run(PROXY_FILE)?;
+    it.edit(
+        "compose.yml",
+        "command: redis://redis-0 redis://redis-1",
+        "volumes: ['./proxy:/etc/ambassador-proxy:ro']",
+    )
 }
 
 /// Returns the journal from the end of the start.
@@ -91,7 +103,7 @@ fn deploy() -> Result<()> {
     cell(
         "no request fails; `resume` mentions an expired pause",
         |it| {
-            prepare(it)?;
+            prepare_with_file(it)?;
             let journal = start(it)?;
             it.recreate("app")?;
             journal.wait_for_work()?;
@@ -116,11 +128,11 @@ fn replace() -> Result<()> {
     cell(
         "only the dead shard's keys fail, with `trouble`; new addresses and names work",
         |it| {
-            prepare(it)?;
+            prepare_with_file(it)?;
             let journal = start(it)?;
             it.replace("demo-redis-0-1", "demo_default", || {
                 journal.wait_for_failure("")?;
-                it.status(PROXY).shows("trouble: servers: 1 of 2...first")
+                it.status(PROXY).shows("trouble: servers: 1 of 2...redis-0")
             })?;
             check_only_first_shard_failed(it, &journal)?;
 
@@ -134,7 +146,9 @@ fn replace() -> Result<()> {
                     &format!("docker exec demo-{server}-1 redis-cli ping"),
                     "PONG",
                 )?;
-                it.edit(POOLS, server, &format!("new-{server}"))?;
+                // The old address stays as the server's name, so no key moves.
+                let renamed = format!("new-{server}:6379:1 {server}:6379");
+                it.edit(POOLS, &format!("{server}:6379:1"), &renamed)?;
                 it.run(&format!("docker exec {PROXY} ctl reload"))?;
                 check_writes(it, "")?;
             }
@@ -148,7 +162,7 @@ fn replace_memcached() -> Result<()> {
     cell(
         "reads keep the healthy shard's values, with `trouble`",
         |it| {
-            prepare(it)?;
+            prepare_with_file(it)?;
             it.reader
                 .run_without_docker("docs/ambassador-proxy/how-to.md")?;
             it.run(&format!("sed 's/127.0.0.1/0.0.0.0/; s/cache-\\(.\\).cache/redis-\\1/' proxy/cache.yml > {POOLS}"))?;
@@ -198,7 +212,7 @@ fn stall() -> Result<()> {
 
             it.run("docker pause demo-redis-0-1")?;
             journal.wait_for_failure("timed out")?;
-            it.status(PROXY).shows("first...timed out")?;
+            it.status(PROXY).shows("redis-0...timed out")?;
             it.run("docker unpause demo-redis-0-1")?;
             check_only_first_shard_failed(it, &journal)
         },
@@ -210,7 +224,7 @@ fn stall_with_passthrough() -> Result<()> {
     cell(
         "requests wait; a server that stays frozen is `trouble`",
         |it| {
-            prepare(it)?;
+            prepare_with_file(it)?;
             let pool = "db: {listen: '0.0.0.0:6379', redis: true, passthrough: true, timeout: 2s, servers: ['redis-0:6379:1']}";
             it.reader.save(POOLS, pool)?;
             let journal = start(it)?;
@@ -248,7 +262,7 @@ fn full_disk() -> Result<()> {
             let journal = start(it)?;
             it.fill("demo", "data", || {
                 journal.wait_for_failure("MISCONF")?;
-                it.status(PROXY).shows("trouble...first...MISCONF")
+                it.status(PROXY).shows("trouble...redis-0...MISCONF")
             })?;
             check_only_first_shard_failed(it, &journal)
         },
@@ -290,7 +304,7 @@ fn new_secret() -> Result<()> {
     cell(
         "file first: no request fails, with a warning; servers first: `trouble` until the file follows",
         |it| {
-            prepare(it)?;
+            prepare_with_file(it)?;
             for server in SERVERS {
                 it.configure(server, "command: redis-server --requirepass one")?;
             }

@@ -3,7 +3,6 @@
 
 use anyhow::{Context, Result, ensure};
 
-use super::GUIDE;
 use super::deployment::{Deployment, cell};
 use super::journal::Journal;
 
@@ -154,8 +153,7 @@ fn stall() -> Result<()> {
 }
 
 fn start_singleton(it: &Deployment) -> Result<()> {
-    it.reader.save_files_of(GUIDE)?;
-    it.run("test ! -e cron.yml || mv cron.yml compose.yml; mkdir api; openssl rand -hex 16 > api/token; chmod -R a+rX api")?;
+    it.reader.save_copied_project()?;
     it.limit("elector", "leader-elector")?;
     it.mount_clients("cron")?;
     it.configure("cron", "command: python3 /routine/leader.py singleton")?;

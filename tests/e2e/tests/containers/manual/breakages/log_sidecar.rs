@@ -12,7 +12,15 @@ const CONFIG: &str = "log-sidecar/log-sidecar.yml";
 
 fn prepare(it: &Deployment) -> Result<()> {
     it.reader.prepare_readme("log-sidecar")?;
-    // With this setting of the how-to guide, uploads happen during each operation.
+    // With `cut.age`, uploads happen during each operation. That key needs the equivalent file.
+    it.run(&format!(
+        "mkdir log-sidecar; docker compose run --rm -T logs check 2> /dev/null > {CONFIG}"
+    ))?;
+    it.run("docker compose down -v")?;
+    it.configure(
+        "logs",
+        "environment: {LOG_SIDECAR_STORE: ''}, volumes: ['./log-sidecar:/etc/log-sidecar:ro']",
+    )?;
     it.run(&format!("echo 'cut: {{age: 2s}}' >> {CONFIG}"))?;
     it.limit("logs", "log-sidecar")?;
     it.client("app", "orders.py")
@@ -259,7 +267,7 @@ fn neighbour() -> Result<()> {
             prepare_with_bucket(it)?;
             it.run(&format!(
                 "mkdir billing; echo invoice > billing/app.log
-                 sed 's/stream: web/stream: billing/' {CONFIG} > log-sidecar/billing.yml"
+                 sed 's/stream: logs/stream: billing/' {CONFIG} > log-sidecar/billing.yml"
             ))?;
             it.configure(
                 "billing",
@@ -273,7 +281,7 @@ fn neighbour() -> Result<()> {
 
             // `prune` takes an unsealed log for finished after twice this time, also one of the other service.
             it.run("docker stop demo-billing-1; sed -i 's/age: 2s/age: 1s, idle: 1s/' log-sidecar/billing.yml")?;
-            eventually(|| it.run(&format!("docker exec {LOGS} cat --stream web | grep -c .")))?;
+            eventually(|| it.run(&format!("docker exec {LOGS} cat --stream logs | grep -c .")))?;
             it.pause_clients()?;
             eventually(|| {
                 it.run(&format!(

@@ -1,5 +1,5 @@
 //! The adapter of the guide "one endpoint", beside a statsd client and prometheus_client, and the README's adapter
-//! with its fixed address. The reference is the application's own record of its sales.
+//! behind `--forward-udp`. The reference is the application's own record of its sales.
 
 use anyhow::{Context, Result, ensure};
 
@@ -196,7 +196,9 @@ fn overload() -> Result<()> {
 
 #[test]
 fn full_disk() -> Result<()> {
-    inapplicable(README, "the adapter writes to no volume", writes_no_volume)
+    inapplicable(README, "the adapter writes to no volume", |file| {
+        writes_no_volume(file.split("  app:").next().unwrap_or_default())
+    })
 }
 
 #[test]
@@ -225,12 +227,16 @@ fn new_secret() -> Result<()> {
     )
 }
 
-/// Starts the README's example, which has a fixed address. Its counter begins above any number of real sales.
-fn start_at_fixed_address(it: &Deployment) -> Result<()> {
+/// Starts the README's example, which forwards statsd. Its counter begins above any number of real sales.
+fn start_with_forwarding(it: &Deployment) -> Result<()> {
     it.reader.save_files_of(README)?;
-    start(it)?;
+    it.limit("metrics", "metrics-adapter")?;
+    it.mount_clients("app")?;
+    it.configure("app", "command: python3 /routine/sales.py localhost")?;
+    it.run("docker compose up -d --wait metrics; docker compose up -d")?;
+    it.journal.wait_for_work()?;
     it.run(
-        "docker exec demo-app-1 bash -c 'echo \"pushed_sales:5000|c\" > /dev/udp/metrics/8125'",
+        "docker exec demo-app-1 bash -c 'echo \"pushed_sales:5000|c\" > /dev/udp/localhost/8125'",
     )?;
     check_metric(it, "pushed_sales", || {
         Ok(5000 + it.journal.successes()?.len())
@@ -264,12 +270,12 @@ fn check_statsd_resumes(it: &Deployment) -> Result<()> {
 }
 
 #[test]
-fn replace_at_a_fixed_address() -> Result<()> {
+fn replace_behind_forwarding() -> Result<()> {
     cell(
         "statsd reaches a new adapter without a restart of the application",
         |it| {
-            start_at_fixed_address(it)?;
-            // Another container starts meanwhile, and must not get the adapter's address.
+            start_with_forwarding(it)?;
+            // Another container starts meanwhile, and takes the adapter's address.
             it.run(
                 "docker compose rm -sf metrics
                  docker run -d --name demo-neighbour --network demo_default python:3.12-slim sleep 1h
@@ -285,7 +291,7 @@ fn restart() -> Result<()> {
     cell(
         "the application works before the adapter runs; counters start at zero, and are then exact",
         |it| {
-            start_at_fixed_address(it)?;
+            start_with_forwarding(it)?;
             it.reboot(&["demo-app-1"], || it.journal.wait_for_work().map(drop))?;
             check_statsd_resumes(it)
         },
