@@ -5,10 +5,6 @@ use management::help::{Example, Outline};
 pub(super) const HELP: Outline = Outline {
     examples: &[
         Example {
-            purpose: "Print the file that shards keys across two servers; without `check`, serve them",
-            arguments: "check redis://redis-0 redis://redis-1",
-        },
-        Example {
             purpose: "Serve the pools of a twemproxy configuration",
             arguments: "-c nutcracker.yml",
         },
