@@ -29,7 +29,7 @@ fn on_one_host_a_failed_run_shows_in_the_health_check() -> Result<()> {
     reader.run("sed -i 's|0 3 \\* \\* \\*|*/2 * * * * *|' compose.yml")?;
     reader.save(
         "compose.override.yml",
-        "services: {job: {user: '4711', read_only: true, deploy: {replicas: 3}, healthcheck: {interval: 1s, retries: 1}}}",
+        "services: {job: {user: '4711', read_only: true, tmpfs: /tmp, deploy: {replicas: 3}, healthcheck: {interval: 1s, retries: 1}}}",
     )?;
     reader.run("docker compose up -d --wait job")?;
     wait_for_more_runs(&reader)?;
@@ -53,8 +53,12 @@ fn on_several_hosts_the_job_survives_the_loss_of_one_and_a_reboot_of_all() -> Re
         "sed -i 's|0 3 \\* \\* \\*|*/2 * * * * *|; s/--ttl=30s/--ttl=10s/' hosts/compose.yml",
     )?;
 
-    let gateway =
-        reader.run("docker network inspect bridge -f '{{(index .IPAM.Config 0).Gateway}}'")?;
+    // The default network itself does not always report its gateway.
+    let gateway = reader.run(
+        "id=$(docker run -d container-init:0.1.0 --idle)
+         docker inspect -f '{{.NetworkSettings.Networks.bridge.Gateway}}' $id
+         docker rm -f $id > /dev/null",
+    )?;
     let addresses = HOSTS.map(|host| (host, format!("{}:{}", gateway.trim(), free_port())));
     let peers = addresses
         .each_ref()
