@@ -19,6 +19,7 @@ use crate::sequence::SaveTime;
 pub use file::StateFileReport;
 
 mod file;
+mod predecessor;
 #[cfg(test)]
 mod tests;
 
@@ -36,12 +37,12 @@ pub trait SavedState: Send + Sync {
     /// The state cannot be read, or `output` cannot be written.
     fn save(&self, output: &mut dyn Write) -> anyhow::Result<()>;
 
-    /// Restores a state that was saved with this or an older version. Its checksum has been verified. The process is
-    /// starting or paused.
+    /// Restores a state of `bytes` bytes that was saved with this or an older version. Its checksum has been verified.
+    /// The process is starting or paused.
     ///
     /// # Errors
     /// The state cannot be used. The present state must be unchanged then.
-    fn restore(&self, version: u32, input: &mut dyn Read) -> anyhow::Result<()>;
+    fn restore(&self, version: u32, bytes: u64, input: &mut dyn Read) -> anyhow::Result<()>;
 
     /// Whether the file in `--save-dir` is restored at the start. An image that has found newer data elsewhere
     /// returns false.
@@ -62,6 +63,12 @@ pub trait SavedState: Send + Sync {
 
     /// Whether [`SavedState::save`] is of use without `--save-dir`, because it stores the state somewhere by itself.
     fn saves_by_itself(&self) -> bool {
+        false
+    }
+
+    /// Whether [`SavedState::save`] can succeed with only a part of the state, because it relies on a user's command.
+    /// A state that has shrunk to under a tenth then keeps its predecessor.
+    fn can_fail_silently(&self) -> bool {
         false
     }
 
@@ -404,31 +411,10 @@ fn replace(path: &Path, image: &Image, state: &dyn SavedState) -> anyhow::Result
             .mode(0o600)
             .open(&new_path)?;
         let report = file::write(&mut file, u64::MAX, image, state)?;
-        if report.is_empty {
-            keep_before_empty(path, image)?;
-        }
+        file.sync_all()?;
+        predecessor::keep_if_shrunk(path, image, state, report.content_bytes)?;
         durable_files::replace(file, &new_path, path)?;
         Ok(report)
     };
     write().inspect_err(|_| drop(fs::remove_file(&new_path)))
-}
-
-/// Copies a state that an empty one is about to replace. An empty state may be right, but it is also the result of a
-/// hook that fails silently.
-fn keep_before_empty(path: &Path, image: &Image) -> anyhow::Result<()> {
-    let Ok(mut previous) = open_regular(path) else {
-        return Ok(());
-    };
-    let report = file::verify(&mut previous, image, u32::MAX);
-    let has_content = report.is_ok_and(|report| !report.is_empty);
-    if !has_content {
-        return Ok(());
-    }
-
-    let copy = path.with_extension("state.before-empty");
-    fs::copy(path, &copy)?;
-    File::open(&copy)?.sync_all()?;
-    let copy = copy.display().to_string();
-    tracing::warn!(target: "management", copy, "the new state is empty, so the previous state is kept as a copy");
-    Ok(())
 }

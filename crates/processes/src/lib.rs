@@ -18,6 +18,6 @@ mod stat;
 
 pub use cgroup::Cgroup;
 pub use list::{is_own_namespace, pids};
-pub use memory::{machine_memory_bytes, memory_bytes, oom_kills};
+pub use memory::{free_memory_bytes, machine_memory_bytes, memory_bytes, oom_kills};
 pub use mounts::{Mount, MountTable};
 pub use stat::Stat;

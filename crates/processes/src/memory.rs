@@ -17,6 +17,19 @@ pub fn memory_bytes() -> u64 {
         .min(machine_memory_bytes())
 }
 
+/// How much of [`memory_bytes`] is left for the cgroup of this process, if the kernel drops all cached files.
+#[must_use]
+pub fn free_memory_bytes() -> u64 {
+    let cgroup = Cgroup::own("memory");
+    let bytes_of = |key| cgroup.counter(&["memory.stat"], key);
+    // Only v1 has the keys with `total_`.
+    let used_bytes: u64 = [["total_rss", "anon"], ["total_shmem", "shmem"]]
+        .into_iter()
+        .filter_map(|keys| keys.into_iter().find_map(bytes_of))
+        .sum();
+    memory_bytes().saturating_sub(used_bytes)
+}
+
 /// The memory of the machine in bytes, or a huge number without `/proc`.
 #[must_use]
 pub fn machine_memory_bytes() -> u64 {

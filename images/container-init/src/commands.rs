@@ -21,6 +21,8 @@ use crate::spawn::{self, Child, Isolation, NotStarted, SHELL};
 
 /// How many bytes from the end of a failed command's output are shown.
 const OUTPUT_TAIL_BYTES: u64 = 300;
+/// How many bytes from the end of a hook's standard error are logged.
+const LOGGED_BYTES: u64 = 2000;
 /// How many processes are reserved for a hook: a shell, and the two commands of a pipe.
 const HOOK_PROCESSES: usize = 3;
 /// Below this limit of processes, the program needs all that the interface leaves.
@@ -57,6 +59,9 @@ pub(crate) enum CommandError {
 /// Fills the reserve again when the hook that has used it exits.
 struct RefillGuard<'c>(&'c Commands);
 
+/// Logs what a hook has written to its standard error, also after a timeout.
+struct LogGuard(File);
+
 /// Kills a command with its children if its result is not awaited any more, as after a timeout.
 struct KillGuard<'c> {
     commands: &'c Commands,
@@ -76,15 +81,23 @@ impl Commands {
         *self.reserve.lock() = Some(Reserve::new(HOOK_PROCESSES, 0));
     }
 
-    /// Runs the command of a health check, as [`Commands::run`] does.
+    /// Runs the command of a health check.
     pub(crate) async fn run_check(&self, line: &str) -> Result<(), CommandError> {
         if self.is_reserved_for_hook.load(Ordering::SeqCst) {
             return Err(CommandError::PidLimit);
         }
-        self.run(line, None, None).await
+        let printed = stream_file()?;
+        match self
+            .run(line, [&stream_file()?, &printed, &printed])
+            .await?
+        {
+            0 => Ok(()),
+            code => Err(CommandError::failed(code, &[&printed])),
+        }
     }
 
-    /// Runs the command of a hook, as [`Commands::run`] does, with the PIDs that are reserved for hooks.
+    /// Runs the command of a hook, with the PIDs that are reserved for hooks. `input` and `output` are the standard
+    /// input and output; the default input is empty.
     pub(crate) async fn run_hook(
         &self,
         line: &str,
@@ -97,20 +110,27 @@ impl Commands {
             self.is_reserved_for_hook.store(true, Ordering::SeqCst);
         }
         drop(reserve);
-        self.run(line, input, output).await
+
+        let (empty, printed) = (stream_file()?, stream_file()?);
+        let errors = LogGuard(stream_file()?);
+        let streams = [
+            input.unwrap_or(&empty),
+            output.unwrap_or(&printed),
+            &errors.0,
+        ];
+        match self.run(line, streams).await? {
+            0 => Ok(()),
+            code => {
+                let error = CommandError::failed(code, &[&printed, &errors.0]);
+                // The caller logs the error, which has the text.
+                let _ = errors.0.set_len(0);
+                Err(error)
+            }
+        }
     }
 
-    /// Runs a command line with the shell. Without a shell, the line is split at its spaces. `input` and `output` are
-    /// the standard input and output; the default input is empty.
-    ///
-    /// # Errors
-    /// The command cannot be started, or its exit code is not 0. The message has the end of what it has printed.
-    async fn run(
-        &self,
-        line: &str,
-        input: Option<&File>,
-        output: Option<&File>,
-    ) -> Result<(), CommandError> {
+    /// Runs a command line with the shell, and returns its exit code. Without a shell, the line is split at its spaces.
+    async fn run(&self, line: &str, streams: [&File; 3]) -> Result<u8, CommandError> {
         let arguments: Vec<OsString> = if Path::new(SHELL).exists() {
             [SHELL, "-c", line].map(OsString::from).into()
         } else {
@@ -118,16 +138,12 @@ impl Commands {
         };
         let name = arguments.first().ok_or(CommandError::Empty)?;
         let path = spawn::find(name)?;
-        let empty = stream_file()?;
-        let printed = stream_file()?;
-        let input = input.unwrap_or(&empty);
-        let output = output.unwrap_or(&printed);
         let child = Child {
             path: &path,
             arguments: &arguments,
             isolation: Isolation::Session,
             dir: None,
-            streams: [input, output, &printed].map(|file| Some(file.as_fd())),
+            streams: streams.map(|file| Some(file.as_fd())),
         };
 
         let (sender, exit_code) = oneshot::channel();
@@ -141,14 +157,7 @@ impl Commands {
                 pid,
             }
         };
-        match exit_code.await {
-            Ok(0) => Ok(()),
-            Ok(code) => Err(CommandError::Failed {
-                code,
-                tail: tail(&printed),
-            }),
-            Err(_) => Err(CommandError::Abandoned),
-        }
+        exit_code.await.map_err(|_| CommandError::Abandoned)
     }
 
     /// Runs `reap` while no command is being started. The standard library itself waits for a child that fails to
@@ -182,6 +191,25 @@ impl Commands {
     }
 }
 
+impl CommandError {
+    /// The message has the end of what the command has printed to each file.
+    fn failed(code: u8, printed: &[&File]) -> Self {
+        let tail = printed
+            .iter()
+            .filter_map(|file| tail(file, OUTPUT_TAIL_BYTES))
+            .fold(String::new(), |all, text| all + ": " + &text);
+        Self::Failed { code, tail }
+    }
+}
+
+impl Drop for LogGuard {
+    fn drop(&mut self) {
+        if let Some(stderr) = tail(&self.0, LOGGED_BYTES) {
+            tracing::info!(stderr, "a hook wrote to its standard error");
+        }
+    }
+}
+
 impl Drop for KillGuard<'_> {
     fn drop(&mut self) {
         if self.commands.has_group(self.pid) {
@@ -207,14 +235,13 @@ fn stream_file() -> Result<File, CommandError> {
         .map_err(CommandError::OutputFile)
 }
 
-/// The end of a command's output, as a part of a message.
-fn tail(printed: &File) -> String {
-    let length = printed.metadata().map_or(0, |file| file.len());
-    let mut bytes = [0; OUTPUT_TAIL_BYTES as usize];
-    let count = printed.read_at(&mut bytes, length.saturating_sub(OUTPUT_TAIL_BYTES));
-    let text = String::from_utf8_lossy(&bytes[..count.unwrap_or(0)]);
-    match text.trim() {
-        "" => String::new(),
-        text => format!(": {text}"),
-    }
+/// The end of a command's output, unless that is blank.
+fn tail(printed: &File, bytes_max: u64) -> Option<String> {
+    let length = printed.metadata().ok()?.len();
+    let mut bytes = vec![0; length.min(bytes_max) as usize];
+    let count = printed
+        .read_at(&mut bytes, length.saturating_sub(bytes_max))
+        .ok()?;
+    let text = String::from_utf8_lossy(&bytes[..count]).trim().to_owned();
+    (!text.is_empty()).then_some(text)
 }

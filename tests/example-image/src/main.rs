@@ -86,7 +86,7 @@ impl SavedState for Starts {
         Ok(output.write_all(self.0.lock().as_bytes())?)
     }
 
-    fn restore(&self, _version: u32, input: &mut dyn Read) -> anyhow::Result<()> {
+    fn restore(&self, _version: u32, _bytes: u64, input: &mut dyn Read) -> anyhow::Result<()> {
         *self.0.lock() = std::io::read_to_string(input)?;
         Ok(())
     }

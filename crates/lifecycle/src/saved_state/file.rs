@@ -48,9 +48,9 @@ pub struct StateFileReport {
     pub bytes: u64,
     /// The checksum at the end of the file, in hexadecimal digits.
     pub sha256: String,
-    /// Whether the file has nothing between its header and its checksum.
+    /// How many bytes are between the header and the checksum.
     #[serde(skip)]
-    pub(super) is_empty: bool,
+    pub(super) content_bytes: u64,
 }
 
 impl Header {
@@ -64,7 +64,7 @@ impl Header {
             saved: self.saved,
             bytes,
             sha256,
-            is_empty: bytes <= line.len() as u64 + 1 + TRAILER_BYTES,
+            content_bytes: bytes.saturating_sub(line.len() as u64 + 1 + TRAILER_BYTES),
         }
     }
 }
@@ -150,7 +150,7 @@ pub(super) fn restore(
     file.rewind()?;
     let mut content = BufReader::new(file.take(report.bytes - TRAILER_BYTES));
     content.skip_until(b'\n')?;
-    state.restore(report.version, &mut content)?;
+    state.restore(report.version, report.content_bytes, &mut content)?;
     Ok(report)
 }
 

@@ -37,7 +37,7 @@ impl SavedState for Text {
         Ok(())
     }
 
-    fn restore(&self, version: u32, input: &mut dyn Read) -> anyhow::Result<()> {
+    fn restore(&self, version: u32, _bytes: u64, input: &mut dyn Read) -> anyhow::Result<()> {
         *self.text.lock() = format!("{} from version {version}", io::read_to_string(input)?);
         Ok(())
     }

@@ -136,9 +136,7 @@ impl Health {
                 }
                 work.program_has_started();
                 // A program whose restore was interrupted must get no work.
-                let lacks_state = state
-                    .as_ref()
-                    .is_some_and(|state| !state.is_restored.load(Ordering::Relaxed));
+                let lacks_state = state.as_ref().is_some_and(|state| !state.is_restored());
                 self.set_started(!lacks_state);
             }
             if running.changed().await.is_err() {

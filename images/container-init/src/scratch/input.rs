@@ -48,10 +48,6 @@ impl HookInput {
         Ok(was_accessed || self.take_events() || (&self.file).stream_position()? > 0)
     }
 
-    pub(crate) fn file(&self) -> &File {
-        &self.file
-    }
-
     /// Removes waiting events, and returns whether there were any.
     fn take_events(&self) -> bool {
         let Some(mut reads) = self.reads.as_ref() else {

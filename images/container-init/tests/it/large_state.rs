@@ -37,9 +37,21 @@ struct OwnDisk<'a> {
 
 impl<'a> OwnDisk<'a> {
     fn start(dir: &'a Path, mount_options: &str, flags: &[&str]) -> Self {
+        Self::start_after(dir, "true", mount_options, flags)
+    }
+
+    /// Shows container-init a memory limit that has no room for a state.
+    fn start_without_memory(dir: &'a Path, mount_options: &str, flags: &[&str]) -> Self {
+        let limit = "mount -t tmpfs none /sys/fs/cgroup && (cd /sys/fs/cgroup && mkdir memory \
+                     && echo 8388608 | tee memory.max > memory/memory.limit_in_bytes)";
+        Self::start_after(dir, limit, mount_options, flags)
+    }
+
+    fn start_after(dir: &'a Path, setup: &str, mount_options: &str, flags: &[&str]) -> Self {
         needs::namespaces(&NAMESPACES);
         fs::create_dir(dir.join("state")).unwrap();
-        let script = format!(r#"mount -t tmpfs -o {mount_options} none state && exec "$@""#);
+        let script =
+            format!(r#"{setup} && mount -t tmpfs -o {mount_options} none state && exec "$@""#);
         let wrapper = [&["unshare"], &NAMESPACES[..], &["sh", "-c", &script, "sh"]].concat();
         let start = |command| {
             let mut command = child::through(&wrapper, &command);
@@ -173,6 +185,90 @@ fn the_previous_state_survives_a_save_that_does_not_fit() {
     let error = disk.init.ctl_refused("state save");
     assert!(error.contains("No space left"), "{error}");
     disk.assert_saved(KIB);
+}
+
+#[test]
+fn a_hook_that_hands_over_its_data_runs_once_and_its_output_is_saved() {
+    let dirs = [tempdir().unwrap(), tempdir().unwrap()];
+    let starts = [OwnDisk::start, OwnDisk::start_without_memory];
+    for (start, dir) in starts.into_iter().zip(&dirs) {
+        let flags = ["--save=exec:cat data && : > data", NO_RESTORE];
+        let disk = start(dir.path(), "size=8m", &flags);
+        disk.set_data(7000 * KIB);
+        disk.init.ctl("state save");
+        disk.assert_saved(7000 * KIB);
+    }
+}
+
+#[test]
+fn without_memory_the_previous_state_survives_a_hook_that_ignores_a_full_disk() {
+    for save in [
+        "cat data; true",
+        "cp data state/own; cat state/own; rm state/own",
+        "cp data state/own; sleep 0.2; cat data; rm state/own",
+    ] {
+        let dir = tempdir().unwrap();
+        let flags = [&format!("--save=exec:echo >> runs; {save}"), NO_RESTORE];
+        let disk = OwnDisk::start_without_memory(dir.path(), "size=9000k", &flags);
+        disk.set_data(KIB);
+        disk.init.ctl("state save");
+
+        disk.set_data(if save.contains("own") { 6000 } else { 10_000 } * KIB);
+        let error = disk.init.ctl_refused("state save");
+        assert!(error.contains("No space left"), "{save}: {error}");
+        disk.assert_saved(KIB);
+        assert_eq!(read(dir.path(), "runs"), "\n\n");
+    }
+}
+
+#[test]
+fn a_restore_that_unpacks_its_input_runs_once() {
+    let dir = tempdir().unwrap();
+    let restore = "--restore=exec:set -C; cat /dev/stdin /dev/stdin > state/own";
+    let flags = ["--save=exec:cat data", "--restart=on-failure", restore];
+    let disk = OwnDisk::start(dir.path(), "size=35m", &flags);
+    disk.set_data(10_000 * KIB);
+    disk.init.ctl("state save");
+
+    restart_program(&disk.init);
+    assert!(fs::read(disk.path("own")).unwrap() == data(10_000 * KIB).repeat(2));
+}
+
+#[test]
+fn a_state_that_has_shrunk_keeps_its_predecessors_on_a_full_disk() {
+    let dir = tempdir().unwrap();
+    let flags = ["--save=exec:cat data | cat; echo broken >&2", NO_RESTORE];
+    let disk = OwnDisk::start(dir.path(), "size=4200k", &flags);
+    let save = |bytes| {
+        disk.set_data(bytes);
+        disk.init.ctl("state save");
+    };
+    let size_in_kib = |suffix: &str| {
+        let path = disk.path(&format!("container-init.state.before-shrink{suffix}"));
+        fs::metadata(path).ok().map(|it| it.len() as usize / KIB)
+    };
+
+    for bytes in [100 * KIB, 10 * KIB, 3000 * KIB] {
+        save(bytes);
+    }
+    assert_eq!(size_in_kib(""), None);
+    save(20);
+    disk.assert_saved(20);
+    assert_eq!(size_in_kib(""), Some(3000));
+    let log = &disk.init.child;
+    assert_eq!(
+        log.logged("a hook wrote to its standard error")["stderr"],
+        "broken"
+    );
+    log.logged(
+        "the new state has shrunk to under a tenth, so the previous state is kept as a copy",
+    );
+
+    for bytes in [200 * KIB, 20, 300 * KIB, 20, 100 * KIB, 20] {
+        save(bytes);
+    }
+    let sizes = ["", ".2", ".3", ".4"].map(size_in_kib);
+    assert_eq!(sizes, [Some(100), Some(3000), Some(300), None]);
 }
 
 #[test]

@@ -78,7 +78,7 @@ impl SavedState for Ingest {
         }
     }
 
-    fn restore(&self, _version: u32, input: &mut dyn Read) -> Result<()> {
+    fn restore(&self, _version: u32, _bytes: u64, input: &mut dyn Read) -> Result<()> {
         // All lines are checked before the first one is used. They are parsed twice, because the text needs much less
         // memory than the parsed series.
         let text = read_text(input)?;

@@ -83,7 +83,7 @@ impl SavedState for SavedQueue {
         broker.export(output, afterwards)
     }
 
-    fn restore(&self, _version: u32, mut input: &mut dyn Read) -> Result<()> {
+    fn restore(&self, _version: u32, _bytes: u64, mut input: &mut dyn Read) -> Result<()> {
         let mut store = self.store.lock();
         let Some(store) = store.as_mut() else {
             bail!(

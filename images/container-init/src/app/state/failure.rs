@@ -11,13 +11,25 @@ use management::rfc3339;
 use parking_lot::Mutex;
 
 const FILE_NAME: &str = "container-init.save-failed";
-const UNFINISHED: &str = "the save did not finish; changes since the previous save are lost";
-pub(super) const NO_CLEAN_EXIT: &str = "the program crashed or was killed, so --save-after-exit was skipped, and the \
-                                        saved state lacks the last changes";
-pub(super) const NO_SECOND_SAVE: &str = "changes made during shutdown are lost, because no time was left for a \
-                                         second save; set a longer --grace";
-pub(super) const NOT_SAVED_AFTER_EXIT: &str =
-    "the --save-after-exit hook did not save the program's last changes";
+
+/// Why the saved state lacks the latest changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reason {
+    /// The hook or the disk has reported an error.
+    Error,
+    Unfinished,
+    NoCleanExit,
+    NoSecondSave,
+    NotSavedAfterExit,
+}
+
+/// A failure as the file has it: `TIME: [CODE] SENTENCE`. Earlier versions wrote no code.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Record {
+    reason: Reason,
+    /// The time and the sentence.
+    text: String,
+}
 
 /// The failure of the last save, which may be that of an earlier process.
 pub(super) struct SaveFailure {
@@ -28,13 +40,80 @@ pub(super) struct SaveFailure {
 
 #[derive(Default)]
 struct Status {
-    /// The time and the reason of the failure.
-    text: Option<String>,
+    record: Option<Record>,
     /// Whether a save of this process has begun and has not succeeded.
     is_open: bool,
     /// Whether the file records the unfinished save.
     is_in_file: bool,
 }
+
+// === impl Reason ===
+
+impl Reason {
+    const ALL: [Self; 5] = [
+        Self::Error,
+        Self::Unfinished,
+        Self::NoCleanExit,
+        Self::NoSecondSave,
+        Self::NotSavedAfterExit,
+    ];
+
+    fn code(self) -> &'static str {
+        match self {
+            Self::Error => "error",
+            Self::Unfinished => "unfinished",
+            Self::NoCleanExit => "no-clean-exit",
+            Self::NoSecondSave => "no-second-save",
+            Self::NotSavedAfterExit => "not-saved-after-exit",
+        }
+    }
+
+    /// Earlier versions recognise a reason by this sentence, so it is part of the file's format.
+    pub(super) fn sentence(self) -> &'static str {
+        match self {
+            Self::Error => "the save failed",
+            Self::Unfinished => "the save did not finish; changes since the previous save are lost",
+            Self::NoCleanExit => {
+                "the program crashed or was killed, so --save-after-exit was skipped, and the saved state lacks the \
+                 last changes"
+            }
+            Self::NoSecondSave => {
+                "changes made during shutdown are lost, because no time was left for a second save; set a longer --grace"
+            }
+            Self::NotSavedAfterExit => {
+                "the --save-after-exit hook did not save the program's last changes"
+            }
+        }
+    }
+}
+
+// === impl Record ===
+
+impl Record {
+    fn parse(line: &str) -> Self {
+        // A full disk may have had room only for the name of the file.
+        let line = match line.trim() {
+            "" => Reason::Unfinished.sentence(),
+            line => line,
+        };
+        let (time, rest) = line.split_once(": ").unwrap_or_default();
+        for reason in Reason::ALL {
+            if let Some(sentence) = rest.strip_prefix(&format!("[{}] ", reason.code())) {
+                let text = format!("{time}: {sentence}");
+                return Self { reason, text };
+            }
+        }
+        let reason = Reason::ALL
+            .into_iter()
+            .find(|reason| line.ends_with(reason.sentence()));
+        Self {
+            reason: reason.unwrap_or(Reason::Error),
+            text: line.to_owned(),
+        }
+    }
+}
+
+// === impl SaveFailure ===
 
 impl SaveFailure {
     pub(super) fn new(dir: Option<&Path>) -> Self {
@@ -49,12 +128,9 @@ impl SaveFailure {
         let Some(Ok(bytes)) = self.path.as_ref().map(fs::read) else {
             return;
         };
-        // A full disk may have had room only for the name of the file.
-        let text = match String::from_utf8_lossy(&bytes).trim() {
-            "" => UNFINISHED.to_owned(),
-            text => text.to_owned(),
-        };
-        if text.ends_with(NO_CLEAN_EXIT) {
+        let record = Record::parse(&String::from_utf8_lossy(&bytes));
+        let text = &record.text;
+        if record.reason == Reason::NoCleanExit {
             tracing::warn!(
                 reason = text,
                 "the last run ended without a save, so the saved state lacks the latest changes"
@@ -65,17 +141,22 @@ impl SaveFailure {
                 "the last save before this start failed, so the saved state lacks the latest changes"
             );
         }
-        self.status.lock().text = Some(text);
+        self.status.lock().record = Some(record);
     }
 
     /// Writes the file before a save, because a process that is killed during the save cannot write it.
     pub(super) fn begin_save(&self) {
-        self.record(UNFINISHED);
+        self.write(Reason::Unfinished, Reason::Unfinished.sentence());
     }
 
-    pub(super) fn set(&self, reason: &str) {
-        let text = self.record(reason);
-        self.status.lock().text = Some(text);
+    pub(super) fn set(&self, reason: Reason) {
+        let record = self.write(reason, reason.sentence());
+        self.status.lock().record = Some(record);
+    }
+
+    pub(super) fn set_error(&self, error: &anyhow::Error) {
+        let record = self.write(Reason::Error, &format!("{error:#}"));
+        self.status.lock().record = Some(record);
     }
 
     /// Forgets the failure after a save that has succeeded.
@@ -87,28 +168,26 @@ impl SaveFailure {
         *self.status.lock() = Status::default();
     }
 
-    /// The time and the reason of the failure, if the last save has failed.
-    pub(super) fn text(&self) -> Option<String> {
-        self.status.lock().text.clone()
+    pub(super) fn has_failed(&self) -> bool {
+        self.status.lock().record.is_some()
     }
 
     /// Adds the failure to `ctl status`. Only an error of the save itself points to the hook.
     pub(super) fn describe(&self, facts: &mut Facts) {
-        let Some(text) = self.text() else {
+        let Some(Record { reason, text }) = self.status.lock().record.clone() else {
             return;
         };
-        let is_skipped = text.ends_with(NO_CLEAN_EXIT);
-        let is_cut_off = [UNFINISHED, NO_SECOND_SAVE, NOT_SAVED_AFTER_EXIT]
-            .iter()
-            .any(|reason| text.ends_with(reason));
-
-        let remedy = if is_skipped || is_cut_off {
-            "read in the previous log why the program or its container ended; the next save, such as `ctl state save`, \
-             clears this warning"
-        } else {
-            "correct the save hook or --save-dir, then run `ctl state save`"
+        let remedy = match reason {
+            Reason::Error => "correct the save hook or --save-dir, then run `ctl state save`",
+            _ => {
+                "read in the previous log why the program or its container ended; the next save, such as \
+                 `ctl state save`, clears this warning"
+            }
         };
-        let verb = if is_skipped { "skipped" } else { "failed" };
+        let verb = match reason {
+            Reason::NoCleanExit => "skipped",
+            _ => "failed",
+        };
         facts.report(
             Level::Warning,
             "last save",
@@ -128,19 +207,20 @@ impl SaveFailure {
         status.is_open && !status.is_in_file
     }
 
-    /// Writes the file, and returns its text.
-    fn record(&self, reason: &str) -> String {
+    fn write(&self, reason: Reason, sentence: &str) -> Record {
         self.status.lock().is_open = true;
-        let text = format!("{}: {reason}", rfc3339(SystemTime::now()));
+        let time = rfc3339(SystemTime::now());
         if let Some(path) = &self.path {
-            let is_in_file = write(path, &text).is_ok() || path.is_file();
+            let line = format!("{time}: [{}] {sentence}", reason.code());
+            let is_in_file = write_line(path, &line).is_ok() || path.is_file();
             self.status.lock().is_in_file = is_in_file;
         }
-        text
+        let text = format!("{time}: {sentence}");
+        Record { reason, text }
     }
 }
 
-fn write(path: &Path, text: &str) -> io::Result<()> {
+fn write_line(path: &Path, text: &str) -> io::Result<()> {
     // The reason may have the output of a hook, so other users must not read it.
     let mut file = File::options()
         .write(true)
@@ -149,4 +229,32 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
         .mode(0o600)
         .open(path)?;
     writeln!(file, "{text}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Reason, Record};
+
+    const TIME: &str = "2026-03-01T04:00:00Z";
+
+    #[test]
+    fn a_reason_is_recognised_by_its_code_or_else_by_its_sentence() {
+        for reason in Reason::ALL {
+            let (code, sentence) = (reason.code(), reason.sentence());
+            let text = format!("{TIME}: {sentence}");
+            let expected = Record { reason, text };
+            assert_eq!(Record::parse(&expected.text), expected);
+            let line = format!("{TIME}: [{code}] {sentence}\n");
+            assert_eq!(Record::parse(&line), expected);
+            let reworded = Record::parse(&format!("{TIME}: [{code}] other words"));
+            assert_eq!(reworded.reason, reason);
+        }
+        assert_eq!(Record::parse("").reason, Reason::Unfinished);
+    }
+
+    #[test]
+    fn the_output_of_a_hook_cannot_change_the_reason() {
+        let line = format!("{TIME}: [error] {}", Reason::NoCleanExit.sentence());
+        assert_eq!(Record::parse(&line).reason, Reason::Error);
+    }
 }
