@@ -28,9 +28,8 @@ use crate::{IMAGE, explain, metrics, web};
 use reload::Reloader;
 use work::Work;
 
-/// Maximum number of threads for blocking work such as reloads, name lookups, heartbeats and slow hashes. Each pulled
-/// input, replica and target that is being scraped has a thread of its own, so a server that does not respond cannot use up
-/// these.
+/// Maximum number of threads for blocking work such as reloads, name lookups, heartbeats and slow hashes. Each JVM that
+/// is being scraped has a further thread, so one that does not respond cannot use up these.
 const BLOCKING_MORE: usize = 32;
 
 /// The charts in the web UI, if there are pushed inputs.
@@ -77,6 +76,7 @@ pub const ENDPOINTS: &[Endpoint] = &[management::RELOAD];
 
 /// Runs the process. The binary's `main` only calls this function.
 pub fn main() -> ExitCode {
+    crate::memory::configure_allocator();
     management::main(&IMAGE, config::load, dispatch)
 }
 
@@ -196,8 +196,9 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     handle.set_network(Arc::<AppState>::clone(&app));
     let health_app = Arc::clone(&app);
     let second = Duration::from_secs(1);
-    handle.set_remedy("inputs", status::REPAIR_INPUT);
+    let health_handle = handle.clone();
     handle.check("inputs", Critical::No, second, second, move || {
+        health_handle.set_remedy("inputs", inputs::remedy(&health_app));
         std::future::ready(inputs::check(&health_app))
     });
     let config_app = Arc::clone(&app);

@@ -6,7 +6,6 @@
 
 mod beans;
 mod details;
-mod meter;
 #[cfg(test)]
 mod tests;
 
@@ -19,10 +18,9 @@ use jmx::{AttributeInfo, ObjectName, Value};
 use jmx_rules::{JmxConfig, RuleCounters, Rules, Selection};
 use nix::unistd::Pid;
 
-use crate::memory::{Account, Evicted};
+use crate::memory::{Account, Evicted, Meter};
 use beans::Beans;
 use details::DetailsReader;
-use meter::{Meter, Pass};
 
 /// A JVM that is scraped again and again.
 #[derive(Debug)]
@@ -39,8 +37,7 @@ pub struct Collector {
     details: Option<DetailsReader>,
     /// Process id of the JVM, if it is known to run in the same PID namespace.
     pid: Option<Pid>,
-    /// `None` if the memory is not limited.
-    account: Option<Arc<Account>>,
+    account: Arc<Account>,
 }
 
 /// Why a JVM was not scraped.
@@ -71,16 +68,13 @@ impl Collector {
             process: None,
             details: config.jvm_metrics.then(DetailsReader::default),
             pid: None,
-            account: None,
+            account: Arc::new(Account::new("")),
         }
     }
 
     /// Counts the memory of each scrape, and fails the scrape if the account is evicted.
     pub(crate) fn with_account(self, account: Arc<Account>) -> Self {
-        Self {
-            account: Some(account),
-            ..self
-        }
+        Self { account, ..self }
     }
 
     /// Names the process of the JVM, so that its resident memory can be read.
@@ -137,8 +131,9 @@ impl Collector {
         let Some(session) = &mut self.session else {
             return Err(SessionError::Deadline);
         };
+        let names = beans::names(session, &self.queries, deadline)?;
         self.beans
-            .renew(session, &self.queries, &mut self.selection, deadline)?;
+            .renew(session, names, &mut self.selection, deadline)?;
         self.beans
             .read(session, &mut self.selection, deadline, &mut each)
     }
@@ -175,25 +170,23 @@ impl Collector {
         let Some(session) = &mut self.session else {
             return Err(SessionError::Deadline.into());
         };
+        let names = beans::names(session, &self.queries, deadline)?;
+        self.account.admit_blocking(names.len())?;
         self.beans
-            .renew(session, &self.queries, &mut self.selection, deadline)?;
-        let mut scrape = loop {
-            let mut scrape = self.rules.scrape();
-            let mut meter = Meter::new(self.account.as_deref(), self.beans.usage())?;
-            session.set_read_ahead(meter.is_reserved());
-            self.beans.read(
-                session,
-                &mut self.selection,
-                deadline,
-                &mut |name, attributes| {
-                    scrape.bean(name, attributes);
-                    meter.count(&mut scrape);
-                },
-            )?;
-            if meter.finish(&scrape)? == Pass::Complete {
-                break scrape;
-            }
-        };
+            .renew(session, names, &mut self.selection, deadline)?;
+
+        let mut scrape = self.rules.scrape();
+        let mut meter = Meter::new(&self.account, self.beans.usage(), self.beans.len())?;
+        self.beans.read(
+            session,
+            &mut self.selection,
+            deadline,
+            &mut |name, attributes| {
+                scrape.bean(name, attributes);
+                meter.count(&mut scrape);
+            },
+        )?;
+        meter.finish()?;
         if let Some(reader) = &mut self.details {
             let mut details = reader.read(session, deadline);
             details.resident_bytes = self.pid.and_then(details::resident_bytes);

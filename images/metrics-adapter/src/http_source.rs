@@ -37,6 +37,17 @@ pub(crate) struct BodyCost<'a> {
     pub(crate) growth: usize,
 }
 
+// === impl BodyCost ===
+
+impl BodyCost<'_> {
+    fn of(self, length: usize) -> Usage {
+        Usage {
+            kept: 0,
+            transient: length * self.growth,
+        }
+    }
+}
+
 // === impl HttpSource ===
 
 impl HttpSource {
@@ -97,10 +108,29 @@ impl HttpSource {
 
         let mut body = Vec::with_capacity(announced);
         while let Some(chunk) = response.chunk().await.map_err(http_client::Error::from)? {
-            self.expect_length(body.len() + chunk.len(), cost).await?;
+            let length = body.len() + chunk.len();
+            if let Err(failure) = self.expect_length(length, cost).await {
+                drop(body);
+                if failure.is_eviction() && !cost.account.is_optional() {
+                    let length = length + self.count_rest(response).await;
+                    cost.account.report_need(cost.of(length));
+                }
+                return Err(failure);
+            }
             body.extend_from_slice(&chunk);
         }
         Ok(body)
+    }
+
+    /// Reads the rest of a body without keeping it, and returns its length.
+    async fn count_rest(&self, mut response: Response) -> usize {
+        let mut length = 0;
+        while length < self.body_bytes_max
+            && let Ok(Some(chunk)) = response.chunk().await
+        {
+            length += chunk.len();
+        }
+        length
     }
 
     async fn expect_length(&self, length: usize, cost: BodyCost<'_>) -> Result<(), Failure> {
@@ -110,11 +140,7 @@ impl HttpSource {
                 self.body_bytes_max
             )));
         }
-        let usage = Usage {
-            kept: 0,
-            transient: length * cost.growth,
-        };
-        Ok(cost.account.charge(usage).await?)
+        Ok(cost.account.charge(cost.of(length)).await?)
     }
 
     /// Sends a GET request that announces a timeout, and returns as soon as the headers have arrived.

@@ -4,7 +4,6 @@
 //! are requested once, and again when a bean is new, at most once a minute. Jolokia does not keep the order of
 //! composite keys, and returns tables as maps. Source: Jolokia reference manual, protocol version 7.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,10 +15,12 @@ use tracing::debug;
 
 use crate::config::Remote;
 use crate::http_source::{BodyCost, HttpSource};
-use crate::memory::{Account, Evicted, Usage};
+use crate::memory::{Account, Evicted, Meter, Usage};
 use crate::scrape::Scraped;
-use crate::scrape_failure::Failure;
+use crate::scrape_failure::{Failure, parsing};
+use descriptions::Descriptions;
 
+mod descriptions;
 #[cfg(test)]
 mod tests;
 
@@ -27,8 +28,8 @@ mod tests;
 const LIST_EVERY: Duration = Duration::from_secs(60);
 /// A parsed response takes about this many times its length in memory.
 const GROWTH: usize = 15;
-/// The descriptions of beans take about this many times the length of their response.
-const INFOS_GROWTH: usize = 3;
+/// The response with the descriptions is not parsed into a tree, but it is copied while it grows.
+const LIST_GROWTH: usize = 2;
 
 /// A JVM with a Jolokia agent.
 #[derive(Debug)]
@@ -37,20 +38,17 @@ pub struct Jolokia {
     request: String,
     state: Arc<Mutex<State>>,
     account: Arc<Account>,
+    /// The memory of the descriptions, which are given up before any input.
+    descriptions_account: Account,
 }
 
 #[derive(Debug)]
 struct State {
     selection: Selection,
     rules: Rules,
-    infos: Infos,
-    /// Estimated memory of `infos`.
-    infos_bytes: usize,
+    descriptions: Descriptions,
     listed: Option<Instant>,
 }
-
-/// Descriptions of attributes, by canonical name of the bean and name of the attribute.
-type Infos = HashMap<String, HashMap<String, AttributeInfo>>;
 
 /// Beans of a response: attributes in the order of their names.
 pub type Beans = Vec<(ObjectName, Vec<(String, Value)>)>;
@@ -83,8 +81,7 @@ impl Jolokia {
         let selection = Selection::new(rules);
         let state = State {
             rules: Rules::new(rules),
-            infos: Infos::new(),
-            infos_bytes: 0,
+            descriptions: Descriptions::default(),
             listed: None,
             selection,
         };
@@ -92,11 +89,23 @@ impl Jolokia {
             url: with_slash(&remote.url),
             ..remote.clone()
         };
+        let request = request(&state.selection);
+        let state = Arc::new(Mutex::new(state));
+        let descriptions_account = account.for_optional_data();
+        let weak = Arc::downgrade(&state);
+        descriptions_account.on_eviction(move || {
+            if let Some(state) = weak.upgrade()
+                && let Some(mut state) = state.try_lock()
+            {
+                state.descriptions = Descriptions::default();
+            }
+        });
         Ok(Self {
             http: HttpSource::new(&remote, body_bytes_max)?,
-            request: request(&state.selection),
-            state: Arc::new(Mutex::new(state)),
+            request,
+            state,
             account,
+            descriptions_account,
         })
     }
 
@@ -106,10 +115,17 @@ impl Jolokia {
     /// The agent does not respond, or its response is invalid.
     pub async fn scrape(&self) -> Result<Scraped, Failure> {
         let body = self.post(self.request.clone()).await?;
-        let beans = match self.account.run(move || beans(&body)).await? {
+        let beans = match parsing(move || beans(&body)).await? {
             Ok(beans) => beans,
             Err(failure) => self.read_one_by_one().await.map_err(|_| failure)?,
         };
+        let account = Arc::clone(&self.account);
+        let count = beans.len();
+        parsing(move || account.admit_blocking(count)).await??;
+
+        if self.descriptions_account.ensure_kept().is_err() {
+            self.state().descriptions = Descriptions::default();
+        }
         let needs_list = self.state().needs_list(&beans);
         if needs_list && let Err(error) = self.list().await {
             debug!(
@@ -119,7 +135,7 @@ impl Jolokia {
         }
         let account = Arc::clone(&self.account);
         let state = Arc::clone(&self.state);
-        let scraped = self.account.run(move || {
+        let scraped = parsing(move || {
             let mut state = state.lock();
             let families = state.apply(beans, &account);
             Ok(Scraped {
@@ -131,7 +147,7 @@ impl Jolokia {
         scraped.await?
     }
 
-    /// Frees all that is known about the beans, unless a scrape is using it.
+    /// Frees the results of the rules, unless a scrape is using them.
     pub(crate) fn clear_caches(&self) {
         if let Some(mut state) = self.state.try_lock() {
             state.clear_caches();
@@ -153,29 +169,37 @@ impl Jolokia {
     async fn read_one_by_one(&self) -> Result<Beans, Failure> {
         let searches = self.request.replace(r#""read""#, r#""search""#);
         let body = self.post(searches).await?;
-        let reads = self.account.run(move || reads(&body)).await??;
+        let reads = parsing(move || reads(&body)).await??;
         let body = self.post(reads).await?;
-        self.account
-            .run(move || {
-                let mut responses = responses(&body)?;
-                responses.retain(|response| response["status"] == 200);
-                if responses.is_empty() {
-                    return Err(Failure("Jolokia can read none of the beans".to_owned()));
-                }
-                beans_of(&responses)
-            })
-            .await?
+        parsing(move || {
+            let mut responses = responses(&body)?;
+            responses.retain(|response| response["status"] == 200);
+            if responses.is_empty() {
+                return Err(Failure("Jolokia can read none of the beans".to_owned()));
+            }
+            beans_of(&responses)
+        })
+        .await?
     }
 
     async fn list(&self) -> Result<(), Failure> {
-        let body = self.post(r#"{"type":"list"}"#.to_owned()).await?;
-        let infos_bytes = body.len() * INFOS_GROWTH;
-        let infos = self.account.run(move || infos(&body)).await??;
-
+        self.descriptions_account.begin();
+        let result = self.read_descriptions().await;
         let mut state = self.state();
-        state.infos = infos;
-        state.infos_bytes = infos_bytes;
-        Ok(())
+        let result = result.map(|descriptions| state.descriptions = descriptions);
+        self.descriptions_account
+            .settle(state.descriptions.bytes())?;
+        result
+    }
+
+    async fn read_descriptions(&self) -> Result<Descriptions, Failure> {
+        let cost = BodyCost {
+            account: &self.descriptions_account,
+            growth: LIST_GROWTH,
+        };
+        let request = r#"{"type":"list"}"#.to_owned();
+        let body = self.http.post(request, cost).await?;
+        parsing(move || Descriptions::parse(&body)).await?
     }
 
     fn state(&self) -> parking_lot::MutexGuard<'_, State> {
@@ -188,7 +212,7 @@ impl Jolokia {
 impl State {
     fn needs_list(&mut self, beans: &Beans) -> bool {
         let due = self.listed.is_none_or(|at| at.elapsed() >= LIST_EVERY);
-        let unknown = |(name, _): &(ObjectName, _)| !self.infos.contains_key(&name.canonical());
+        let unknown = |(name, _): &(ObjectName, _)| self.descriptions.of(name).is_none();
         let needed = due && beans.iter().any(unknown);
         if needed {
             self.listed = Some(Instant::now());
@@ -199,10 +223,6 @@ impl State {
     fn clear_caches(&mut self) {
         self.rules.clear_cache();
         self.selection.retain(&[]);
-        self.infos = Infos::new();
-        self.infos_bytes = 0;
-        // The descriptions can change types and names, so the next scrape must not do without them.
-        self.listed = None;
     }
 
     fn apply(
@@ -215,11 +235,12 @@ impl State {
             ..JvmDetails::default()
         };
         let mut scrape = self.rules.scrape();
+        let mut meter = Meter::new(account, Usage::default(), beans.len())?;
         for (name, values) in beans {
             if !self.selection.wants_bean(&name) {
                 continue;
             }
-            let known = self.infos.get(&name.canonical());
+            let known = self.descriptions.of(&name);
             let info = |attribute: &str| {
                 known
                     .and_then(|infos| infos.get(attribute))
@@ -239,11 +260,9 @@ impl State {
             let pairs: Vec<(&AttributeInfo, &Value)> =
                 pairs.iter().map(|(info, value)| (info, value)).collect();
             scrape.bean(&name, &pairs);
-
-            let mut usage = Usage::of_rules(scrape.size());
-            usage.kept += self.infos_bytes;
-            account.charge_blocking(usage)?;
+            meter.count(&mut scrape);
         }
+        meter.finish()?;
         scrape.jvm_details(&details);
         Ok(scrape.finish())
     }
@@ -378,46 +397,6 @@ fn is_pattern(name: &str) -> bool {
         }
     }
     false
-}
-
-/// Parses the descriptions of all beans. The path of an attribute is: domain, properties, `attr`, name. There are its
-/// `type`, `desc` and `rw`.
-fn infos(body: &[u8]) -> Result<Infos, Failure> {
-    let wrong = |error: String| {
-        Failure(format!(
-            "reading the list of beans from Jolokia failed: {error}"
-        ))
-    };
-    let response: Json = serde_json::from_slice(body).map_err(|error| wrong(error.to_string()))?;
-    let Json::Object(domains) = &response["value"] else {
-        return Err(wrong("the response has no value".to_owned()));
-    };
-    let mut infos = Infos::new();
-    for (domain, beans) in domains {
-        for (properties, bean) in beans.as_object().into_iter().flatten() {
-            let Ok(name) = ObjectName::parse(&format!("{domain}:{properties}")) else {
-                continue;
-            };
-            let attributes =
-                bean["attr"]
-                    .as_object()
-                    .into_iter()
-                    .flatten()
-                    .map(|(attribute, metadata)| {
-                        let text =
-                            |key: &str| metadata[key].as_str().unwrap_or_default().to_owned();
-                        let info = AttributeInfo {
-                            name: attribute.clone(),
-                            declared: text("type"),
-                            description: text("desc"),
-                            readable: true,
-                        };
-                        (attribute.clone(), info)
-                    });
-            infos.insert(name.canonical(), attributes.collect());
-        }
-    }
-    Ok(infos)
 }
 
 fn value(json: &Json) -> Value {

@@ -22,7 +22,7 @@ use crate::config::JsonConfig;
 use crate::http_source::{BodyCost, HttpSource};
 use crate::memory::{Account, Usage};
 use crate::scrape::Scraped;
-use crate::scrape_failure::Failure;
+use crate::scrape_failure::{Failure, parsing};
 
 #[cfg(test)]
 mod tests;
@@ -92,7 +92,7 @@ impl Json {
                 &account,
             )
         };
-        let families = self.account.run(parse).await??;
+        let families = parsing(parse).await??;
         Ok(Scraped {
             page: None,
             families,
@@ -118,10 +118,13 @@ fn families(
         transient: document.len(),
     };
     let mut charged = Ok(());
+    let (mut all_numbers, mut counted_numbers) = (0, 0);
     let left_out = numbers(document, prefix, &mut |path, value| {
+        all_numbers += 1;
         if charged.is_err() {
             return;
         }
+        counted_numbers += 1;
         let mapped = mapping.find(path, MetricType::Gauge);
         let (name, labels, settings) = match &mapped {
             Some(mapped) if mapped.rule.action == Action::Drop => return,
@@ -159,7 +162,7 @@ fn families(
         charged = account.charge_blocking(usage);
     })
     .map_err(|error| Failure(format!("the response is not valid JSON: {error}")))?;
-    charged?;
+    charged.inspect_err(|_| account.report_need(usage.scaled(all_numbers, counted_numbers)))?;
     if left_out > 0 {
         debug!(
             left_out,

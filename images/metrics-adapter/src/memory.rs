@@ -9,7 +9,8 @@
 //! Parsing and rendering borrow pages, so an eviction would free nothing meanwhile. All three need the [`Turn`].
 
 mod account;
-mod thread;
+mod arena;
+mod meter;
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Weak};
@@ -22,7 +23,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use account::Release;
-pub(crate) use account::{Account, Allowance, Usage};
+pub(crate) use account::{Account, Usage};
+pub(crate) use meter::Meter;
 
 /// Memory of the idle process.
 const BASE_BYTES: usize = 4 << 20;
@@ -30,6 +32,11 @@ const BASE_BYTES: usize = 4 << 20;
 const GROWTH: usize = 3;
 /// How long a response waits for the memory of earlier ones. Their clients may have stopped reading.
 const SENDING_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// What an operator can do about an eviction.
+pub(crate) const EVICTION_REMEDY: &str = "raise the container's memory limit, or read fewer series: with \
+    `includeObjectNames` or `excludeObjectNames` for a JVM, and with `strict` or `action: drop` for JSON; or let \
+    Prometheus scrape this source directly";
 
 /// The budget of this process.
 pub(crate) static BUDGET: LazyLock<Budget> = LazyLock::new(|| {
@@ -55,8 +62,25 @@ pub(crate) struct Budget {
     pushed_bytes: AtomicUsize,
     unsent_bytes: watch::Sender<usize>,
     turn: tokio::sync::Mutex<()>,
-    /// The number of evicted pages, and the input of the last one.
-    evictions: Mutex<(u64, String)>,
+    evictions: Mutex<Evictions>,
+}
+
+/// The number of evicted pages, and the last one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Evictions {
+    pub(crate) count: u64,
+    input: String,
+    /// The memory that the input needs, as far as it is known.
+    input_bytes: usize,
+    /// The memory that everything else needed then.
+    other_bytes: usize,
+}
+
+/// Optional data is evicted first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Priority {
+    Needed,
+    Optional,
 }
 
 /// The right to borrow and to evict pages. Without a limit, any number of tasks have it.
@@ -69,6 +93,7 @@ pub(crate) struct Turn<'a> {
 #[derive(Debug)]
 pub struct Slot {
     input: String,
+    priority: Priority,
     /// `None` after an eviction.
     content: Mutex<Option<Content>>,
     release: Arc<Release>,
@@ -96,17 +121,25 @@ pub(crate) struct Content {
 /// A response, which counts until it is sent.
 struct Unsent(&'static Budget, Bytes);
 
+/// Lets the memory that one input frees serve any other, if there is a limit. Must be called before a thread starts.
+pub(crate) fn configure_allocator() {
+    if BUDGET.limit_bytes.is_some() {
+        arena::use_one();
+    }
+}
+
 // === impl Budget ===
 
 impl Budget {
     pub(crate) fn slot(&self, input: &str) -> Arc<Slot> {
-        self.slot_with_release(input, Arc::default())
+        self.add_slot(input, Priority::Needed, Arc::default())
     }
 
-    fn slot_with_release(&self, input: &str, release: Arc<Release>) -> Arc<Slot> {
+    fn add_slot(&self, input: &str, priority: Priority, release: Arc<Release>) -> Arc<Slot> {
         let slot = Arc::new(Slot {
             release,
             input: input.to_owned(),
+            priority,
             content: Mutex::new(Some(Content::default())),
         });
         let mut slots = self.slots.lock();
@@ -153,23 +186,38 @@ impl Budget {
         Bytes::from_owner(Unsent(self, body))
     }
 
-    pub(crate) fn evictions(&self) -> (u64, String) {
+    pub(crate) fn evictions(&self) -> Evictions {
         self.evictions.lock().clone()
+    }
+
+    fn correct_eviction(&self, input: &str, bytes: usize) {
+        let mut evictions = self.evictions.lock();
+        if evictions.input == input {
+            evictions.input_bytes = bytes;
+        }
     }
 
     /// The largest page, if all pages need too much.
     fn victim(&self) -> Option<Arc<Slot>> {
         let limit = self.limit_bytes?;
-        let taken = BASE_BYTES + self.pushed_bytes.load(Relaxed) + *self.unsent_bytes.borrow();
         // A quarter is left for the allocator and for socket buffers. Small pages always have room.
-        let room = (limit / 4 * 3).saturating_sub(taken).max(limit / 16);
+        let room = (limit / 4 * 3)
+            .saturating_sub(self.taken_bytes())
+            .max(limit / 16);
+        largest_beyond(room, &self.live_slots(), Content::used_bytes)
+    }
 
-        let slots: Vec<_> = self.slots.lock().iter().filter_map(Weak::upgrade).collect();
-        largest_beyond(room, &slots, |it| it.body_bytes + it.page_bytes)
+    /// The memory that is not in slots.
+    fn taken_bytes(&self) -> usize {
+        BASE_BYTES + self.pushed_bytes.load(Relaxed) + *self.unsent_bytes.borrow()
+    }
+
+    fn live_slots(&self) -> Vec<Arc<Slot>> {
+        self.slots.lock().iter().filter_map(Weak::upgrade).collect()
     }
 }
 
-/// The largest page, unless all fit into `room`. Names break a tie.
+/// Optional data or else the largest page, unless all fit into `room`. Names break a tie.
 fn largest_beyond(
     room: usize,
     slots: &[Arc<Slot>],
@@ -183,7 +231,7 @@ fn largest_beyond(
     slots
         .iter()
         .filter(|slot| slot.with(bytes).is_ok_and(|bytes| bytes > 0))
-        .max_by_key(|slot| (size(slot), &slot.input))
+        .max_by_key(|slot| (slot.priority == Priority::Optional, size(slot), &slot.input))
         .cloned()
 }
 
@@ -234,10 +282,41 @@ impl Turn<'_> {
     }
 
     fn evict(&self, slot: &Slot) {
-        *slot.content.lock() = None;
+        let content = slot.content.lock().take();
+        let input_bytes = content.map_or(0, |it| it.expected_bytes());
         slot.release.run();
+        if slot.priority == Priority::Optional {
+            return;
+        }
+
+        let others = self.budget.live_slots();
+        let slot_bytes: usize = others
+            .iter()
+            .flat_map(|slot| slot.with(Content::used_bytes))
+            .sum();
+        let other_bytes = slot_bytes + self.budget.taken_bytes();
         let mut evictions = self.budget.evictions.lock();
-        *evictions = (evictions.0 + 1, slot.input.clone());
+        *evictions = Evictions {
+            count: evictions.count + 1,
+            input: slot.input.clone(),
+            input_bytes,
+            other_bytes,
+        };
+    }
+}
+
+// === impl Evictions ===
+
+impl Evictions {
+    /// Names the last input, and the limit that it needs.
+    pub(crate) fn describe_last(&self) -> String {
+        let limit_bytes = (self.input_bytes + self.other_bytes) / 3 * 4;
+        format!(
+            "{}, which needs at least {} MiB; with the other sources, that takes a limit of {} MiB",
+            self.input,
+            self.input_bytes.div_ceil(1 << 20),
+            limit_bytes.div_ceil(1 << 20),
+        )
     }
 }
 
@@ -256,6 +335,10 @@ impl Slot {
 // === impl Content ===
 
 impl Content {
+    fn used_bytes(&mut self) -> usize {
+        self.body_bytes + self.page_bytes
+    }
+
     /// The size by which the largest input is chosen.
     fn expected_bytes(&self) -> usize {
         self.page_bytes
@@ -313,7 +396,11 @@ mod tests {
         assert_eq!(survivors(&budget, &[16, 1, 8]).await, [1, 8]);
         assert_eq!(survivors(&budget, &[8, 1, 16]).await, [8, 1]);
         assert_eq!(survivors(&budget, &[16, 1]).await, [16, 1]);
-        assert_eq!(budget.evictions(), (2, "16".to_owned()));
+        assert_eq!(budget.evictions().count, 2);
+        assert_eq!(
+            budget.evictions().describe_last(),
+            "16, which needs at least 48 MiB; with the other sources, that takes a limit of 94 MiB"
+        );
 
         budget.set_pushed_bytes(60 << 20);
         assert_eq!(survivors(&budget, &[8, 1]).await, [1]);

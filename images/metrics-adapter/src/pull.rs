@@ -36,7 +36,7 @@ use tracing::{debug, info, warn};
 
 pub(crate) use self::pod::Sidecars;
 use crate::config::{PullLimits, PulledConfig, size};
-use crate::memory::{Account, Evicted, Slot};
+use crate::memory::{Account, EVICTION_REMEDY, Evicted, Slot};
 use crate::scrape::Scraped;
 use crate::scrape_failure::Failure;
 pub use close::close;
@@ -203,12 +203,7 @@ impl Pulled {
         limits: PullLimits,
         context: InputContext,
     ) -> anyhow::Result<Arc<Self>> {
-        let mut account = Account::new(&config.title());
-        // Targets of `/probe` are too many for a thread each.
-        if context.permits.is_none() {
-            account = account.with_own_thread();
-        }
-        let account = Arc::new(account);
+        let account = Arc::new(Account::new(&config.title()));
         let source = Source::new(&config, &limits, &account)?;
         Ok(Arc::new(Self {
             host: Host::of(&config),
@@ -463,11 +458,7 @@ impl Pulled {
         let mut scrape = std::pin::pin!(async {
             match absence {
                 Some(failure) => Err(failure),
-                None => {
-                    self.source
-                        .scrape(&self.account, start + self.time_limit(), timeout)
-                        .await
-                }
+                None => self.source.scrape(start + self.time_limit(), timeout).await,
             }
         });
         let mut is_failure_counted = false;
@@ -487,7 +478,7 @@ impl Pulled {
         match &result {
             Ok(_) => self.outcomes().succeed(),
             Err(_) if is_failure_counted => {}
-            Err(failure) => self.count_failure(&failure.0),
+            Err(failure) => self.count_failure(failure),
         }
 
         self.finish(result, start.elapsed());
@@ -523,7 +514,7 @@ impl Pulled {
             return;
         }
         let failure = Failure::from(Evicted);
-        self.count_failure(&failure.0);
+        self.count_failure(&failure);
         self.log_failure(&mut state, &failure);
         state.last = Some((Err(failure), Duration::ZERO));
     }
@@ -541,21 +532,28 @@ impl Pulled {
 
     /// Shows the input as failing while its scrape continues.
     fn report_overdue(&self, took: Duration) {
-        self.count_failure(STILL_WAITING);
+        let failure = Failure(STILL_WAITING.to_owned());
+        self.count_failure(&failure);
         let mut state = self.state();
         if state.logged_reasons.is_new(STILL_WAITING) {
             warn!(input = self.name(), "{STILL_WAITING}");
         }
-        state.last = Some((Err(Failure(STILL_WAITING.to_owned())), took));
+        state.last = Some((Err(failure), took));
     }
 
-    fn count_failure(&self, reason: &str) {
-        self.outcomes().record(
-            Setback::Failed,
-            "a scrape failed",
-            reason,
-            self.config.kind.remedy(),
-        );
+    /// What an operator can do about a failed scrape.
+    pub(crate) fn remedy(&self, failure: &Failure) -> &'static str {
+        if failure.is_eviction() {
+            EVICTION_REMEDY
+        } else {
+            self.config.kind.remedy()
+        }
+    }
+
+    fn count_failure(&self, failure: &Failure) {
+        let remedy = self.remedy(failure);
+        self.outcomes()
+            .record(Setback::Failed, "a scrape failed", &failure.0, remedy);
         let failures = &self.context.counters.failures;
         failures.fetch_add(1, Ordering::Relaxed);
     }

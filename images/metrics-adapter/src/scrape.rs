@@ -19,6 +19,12 @@ pub struct Scraped {
     pub page: Option<Arc<Slot>>,
 }
 
+impl Failure {
+    pub(crate) fn is_eviction(&self) -> bool {
+        *self == Self::from(Evicted)
+    }
+}
+
 impl From<Evicted> for Failure {
     fn from(error: Evicted) -> Self {
         Self(error.to_string())

@@ -141,7 +141,7 @@ fn only_configuration_reads_the_environment() {
 }
 
 #[test]
-fn only_the_resolver_has_unsafe_code() {
+fn only_two_calls_of_glibc_are_unsafe() {
     let has_unsafe = |path: &String| {
         code(path)
             .into_iter()
@@ -151,7 +151,13 @@ fn only_the_resolver_has_unsafe_code() {
         .filter(|path| path != file!())
         .filter(has_unsafe)
         .collect();
-    assert_eq!(found, ["crates/resolver/src/sources.rs"]);
+    assert_eq!(
+        found,
+        [
+            "crates/resolver/src/sources.rs",
+            "images/metrics-adapter/src/memory/arena.rs"
+        ]
+    );
 }
 
 #[test]

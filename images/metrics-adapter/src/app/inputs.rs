@@ -4,6 +4,7 @@ use management::Unhealthy;
 use serde_json::{Value, json};
 
 use crate::ingest::IngestConfig;
+use crate::memory::EVICTION_REMEDY;
 use crate::state::AppState;
 
 /// Health check that fails with the names of the pulled inputs whose last scrape failed.
@@ -22,6 +23,17 @@ pub(super) fn check(app: &AppState) -> Result<(), Unhealthy> {
     Err(Unhealthy::new(format!(
         "the last scrape of these inputs failed: {names}"
     )))
+}
+
+/// What an operator can do while [`check`] fails.
+pub(super) fn remedy(app: &AppState) -> &'static str {
+    let live = app.live();
+    let mut failures = live.pulled.iter().filter_map(|it| it.last_result()?.err());
+    if failures.any(|failure| failure.is_eviction()) {
+        EVICTION_REMEDY
+    } else {
+        "check that the application runs, and the input's address and credentials"
+    }
 }
 
 /// Describes the configured addresses of the push inputs, which a reload cannot change.

@@ -7,7 +7,7 @@ use management::facts::{Facts, Loss};
 use statsd::registry;
 
 use crate::ingest::ListenerCounters;
-use crate::memory::BUDGET;
+use crate::memory::{BUDGET, EVICTION_REMEDY};
 use crate::pull::Pulled;
 use crate::state::AppState;
 
@@ -54,7 +54,7 @@ const OMITTED: Loss = Loss::warning(
 const EVICTED: Loss = Loss::warning(
     "memory",
     "times, the largest source was dropped near the memory limit",
-    "raise the container's memory limit, or let Prometheus scrape this source directly",
+    EVICTION_REMEDY,
 );
 
 pub(super) fn count_pushed(
@@ -85,8 +85,8 @@ pub(super) fn count_pulled<'a>(
     }
     facts.count_with_error(DROPPED, dropped, &names.join(", "));
 
-    let (evictions, input) = BUDGET.evictions();
-    facts.count_with_error(EVICTED, evictions, &input);
+    let evictions = BUDGET.evictions();
+    facts.count_with_error(EVICTED, evictions.count, &evictions.describe_last());
 
     let page = &app.counters;
     let omitted = [

@@ -11,8 +11,6 @@ use crate::ingest::{Ingest, ListenerCounters, RelayCounters};
 use crate::pull::Pulled;
 use crate::state::AppState;
 
-pub(super) const REPAIR_INPUT: &str =
-    "check that the application runs, and the input's address and credentials";
 const REPAIR_LINES: &str =
     "pass the line to `check --explain`, and correct the client, the mapping or the limits";
 
@@ -137,9 +135,10 @@ fn add_scraped(title: &str, inputs: &[Arc<Pulled>], failure_lifetime: Duration, 
         .iter()
         .zip(&table.rows)
         .min_by_key(|(_, row)| row.level);
-    let remedy = match worst {
-        Some((input, _)) if input.last_result().is_some() => input.config().kind.remedy(),
-        _ => "let Prometheus scrape the metrics endpoint; inputs are read only then",
+    let remedy = match worst.and_then(|(input, _)| Some((input, input.last_result()?))) {
+        Some((input, Err(failure))) => input.remedy(&failure),
+        Some((input, Ok(()))) => input.config().kind.remedy(),
+        None => "let Prometheus scrape the metrics endpoint; inputs are read only then",
     };
     add_with_summary(table, remedy, facts);
 }

@@ -84,10 +84,22 @@ struct ReadResult {
     learnt: bool,
 }
 
+/// Queries the names of beans. What one query has found is of no use if another one fails.
+pub(super) fn names(
+    session: &mut Session,
+    queries: &[Option<ObjectName>],
+    deadline: Instant,
+) -> Result<Vec<ObjectName>, SessionError> {
+    let mut found = Vec::new();
+    for query in queries {
+        found.append(&mut session.names(query.as_ref(), deadline)?);
+    }
+    Ok(found)
+}
+
 // === impl Beans ===
 
 impl Beans {
-    #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.known.len()
     }
@@ -108,19 +120,14 @@ impl Beans {
         usage
     }
 
-    /// Queries the names of beans, and lists the attributes of beans that are new or due.
+    /// Takes the present [`names`], and lists the attributes of beans that are new or due.
     pub(super) fn renew(
         &mut self,
         session: &mut Session,
-        queries: &[Option<ObjectName>],
+        found: Vec<ObjectName>,
         selection: &mut Selection,
         deadline: Instant,
     ) -> Result<(), SessionError> {
-        // All or nothing: what one query found is of no use while another has failed.
-        let mut found = Vec::new();
-        for query in queries {
-            found.append(&mut session.names(query.as_ref(), deadline)?);
-        }
         self.scrape += 1;
         let scrape = self.scrape;
         self.names.clear();

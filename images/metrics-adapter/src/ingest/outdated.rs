@@ -5,7 +5,7 @@
 //! finds the marker resets the cumulative series.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +16,6 @@ use tracing::warn;
 
 /// Hidden, so that scripts which list or copy the saved state see only that.
 const FILE_NAME: &str = ".metrics-adapter.state.outdated";
-const EXPLANATION: &str = "A scrape has shown newer values than metrics-adapter.state has.\n\
-    While this file exists, counters, histograms and summaries start at zero.\n";
 /// How long a scrape waits for a slow disk.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
@@ -106,10 +104,9 @@ impl OutdatedMarker {
         state.is_failing = result.is_err();
     }
 
+    /// The file is empty, because a full disk often has room for a name.
     fn write(&self) -> io::Result<()> {
-        let mut file = File::create(&self.path)?;
-        file.write_all(EXPLANATION.as_bytes())?;
-        file.sync_all()?;
+        File::create(&self.path)?.sync_all()?;
         durable_files::sync_name(&self.path)
     }
 
@@ -152,6 +149,7 @@ mod tests {
         marker.record_shown(Revision(6));
         marker.complete_save();
         assert!(OutdatedMarker::exists_in(dir.path()));
+        assert_eq!(marker.path.metadata().unwrap().len(), 0);
 
         marker.begin_save(Revision(6));
         marker.record_shown(Revision(6));

@@ -71,9 +71,9 @@ fn a_list_gives_types_and_descriptions() {
     let body = json!({"value": {"a": {"type=X,name=y": {
         "attr": {"Count": {"type": "long", "desc": "how many", "rw": false}},
     }}}});
-    let infos = infos(body.to_string().as_bytes()).unwrap();
+    let descriptions = Descriptions::parse(body.to_string().as_bytes()).unwrap();
     let name = ObjectName::parse("a:name=y,type=X").unwrap();
-    let info = &infos[&name.canonical()]["Count"];
+    let info = &descriptions.of(&name).unwrap()["Count"];
     assert_eq!(
         (info.declared.as_str(), info.description.as_str()),
         ("long", "how many")

@@ -4,18 +4,17 @@
 //! and gets a new one only after an eviction.
 
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use exposition::Family;
 use parking_lot::Mutex;
 
-use super::thread::InputThread;
-use super::{BUDGET, Evicted, Slot};
-use crate::scrape_failure::{Failure, blocking};
+use super::{BUDGET, Evicted, Priority, Slot};
 
 /// The budget is checked each time an input has grown by this much.
 const STEP_BYTES: usize = 64 << 10;
-/// An input may exceed its reserved memory by the limit divided by this number, before it has to measure its size.
-const UNMEASURED_SHARE: usize = 64;
+/// How long the size of an evicted JVM counts as known. It may shrink although it has as many beans.
+const MEASUREMENT_LIFETIME: Duration = Duration::from_mins(15);
 /// Memory of a sample in a family, without the text of its labels.
 const SAMPLE_BYTES: usize = 56;
 /// Length of a sample's line, without its name and labels.
@@ -30,21 +29,13 @@ pub(crate) struct Usage {
     pub(crate) transient: usize,
 }
 
-/// The size to which a scrape may grow without knowing that its end fits.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Allowance {
-    pub(crate) reserved_bytes: usize,
-    growth_bytes: usize,
-}
-
 /// The share of one input in the budget.
 #[derive(Debug)]
 pub(crate) struct Account {
     input: String,
+    priority: Priority,
     state: Mutex<State>,
     release: Arc<Release>,
-    /// `None` if the input uses the shared threads.
-    thread: Option<InputThread>,
 }
 
 /// Frees the caches of an input that is not being scraped. A running scrape frees them by itself.
@@ -58,8 +49,19 @@ struct State {
     peak: Usage,
     /// The size of the last good scrape, or the most that any later one has reached.
     known_bytes: usize,
-    /// The last complete size that has fitted, or 0 after an eviction.
-    reserved_bytes: usize,
+    /// The size that the running scrape will probably reach.
+    forecast_bytes: usize,
+    /// The number of beans that the JVM has reported in the running scrape.
+    beans: usize,
+    evicted: Option<Measurement>,
+}
+
+/// The size of a JVM that did not fit.
+#[derive(Clone, Copy, Debug)]
+struct Measurement {
+    usage: Usage,
+    beans: usize,
+    taken_at: Instant,
 }
 
 // === impl Usage ===
@@ -84,6 +86,15 @@ impl Usage {
         usage
     }
 
+    /// The memory for `whole` items, if this is the memory for `part` of them.
+    pub(crate) fn scaled(self, whole: usize, part: usize) -> Self {
+        let scale = |bytes: usize| bytes.saturating_mul(whole) / part.max(1);
+        Self {
+            kept: scale(self.kept),
+            transient: scale(self.transient),
+        }
+    }
+
     fn total(self) -> usize {
         self.kept + self.transient
     }
@@ -100,49 +111,33 @@ impl std::ops::Add for Usage {
     }
 }
 
-// === impl Allowance ===
-
-impl Allowance {
-    pub(crate) fn covers(self, usage: Usage) -> bool {
-        usage.total() <= self.reserved_bytes + self.growth_bytes
-    }
-}
-
 // === impl Account ===
 
 impl Account {
     pub(crate) fn new(input: &str) -> Self {
+        Self::with_priority(input, Priority::Needed)
+    }
+
+    /// An account for data without which this input still works. It is evicted before any input.
+    pub(crate) fn for_optional_data(&self) -> Self {
+        Self::with_priority(&self.input, Priority::Optional)
+    }
+
+    fn with_priority(input: &str, priority: Priority) -> Self {
         let release = Arc::default();
         let state = State {
-            slot: BUDGET.slot_with_release(input, Arc::clone(&release)),
+            slot: BUDGET.add_slot(input, priority, Arc::clone(&release)),
             peak: Usage::default(),
             known_bytes: 0,
-            reserved_bytes: 0,
+            forecast_bytes: 0,
+            beans: 0,
+            evicted: None,
         };
         Self {
             input: input.to_owned(),
+            priority,
             state: Mutex::new(state),
             release,
-            thread: None,
-        }
-    }
-
-    /// Gives the input a thread of its own, if there is a memory limit.
-    pub(crate) fn with_own_thread(self) -> Self {
-        Self {
-            thread: BUDGET.limit_bytes.map(|_| InputThread::default()),
-            ..self
-        }
-    }
-
-    /// Runs a slow part of a scrape on a thread that may block.
-    pub(crate) async fn run<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Failure> {
-        match &self.thread {
-            Some(thread) => thread.run(work).await,
-            None => blocking(work).await,
         }
     }
 
@@ -155,10 +150,55 @@ impl Account {
     pub(crate) fn begin(&self) {
         let mut state = self.state.lock();
         state.peak = Usage::default();
+        state.forecast_bytes = 0;
         if state.slot.ensure_kept().is_err() {
-            state.reserved_bytes = 0;
-            state.slot = BUDGET.slot_with_release(&self.input, Arc::clone(&self.release));
+            state.slot = BUDGET.add_slot(&self.input, self.priority, Arc::clone(&self.release));
         }
+    }
+
+    /// Fails before the beans of a JVM are read if it was evicted with as many, and there is still no room for it.
+    pub(crate) fn admit_blocking(&self, beans: usize) -> Result<(), Evicted> {
+        let mut state = self.state.lock();
+        state.beans = beans;
+        let evicted = state.evicted;
+        drop(state);
+        match evicted {
+            Some(it) if it.beans <= beans && it.taken_at.elapsed() < MEASUREMENT_LIFETIME => {
+                self.charge_blocking(it.usage)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Keeps the size of the evicted scrape for [`Account::admit_blocking`].
+    pub(super) fn remember_eviction(&self) {
+        let mut state = self.state.lock();
+        let usage = state.peak;
+        state.evicted = Some(Measurement {
+            usage,
+            beans: state.beans,
+            taken_at: Instant::now(),
+        });
+        drop(state);
+        self.report_need(usage);
+    }
+
+    /// Corrects the finding, because the evicted scrape has turned out to need this much.
+    pub(crate) fn report_need(&self, usage: Usage) {
+        BUDGET.correct_eviction(&self.input, usage.total());
+    }
+
+    /// The forecast only decides which input is the largest one.
+    pub(super) fn set_forecast(&self, usage: Usage) {
+        self.state.lock().forecast_bytes = usage.total();
+    }
+
+    pub(crate) fn is_optional(&self) -> bool {
+        self.priority == Priority::Optional
+    }
+
+    pub(crate) fn ensure_kept(&self) -> Result<(), Evicted> {
+        self.state.lock().slot.ensure_kept()
     }
 
     /// Counts what the running scrape needs, and evicts the largest inputs until all others fit.
@@ -166,7 +206,7 @@ impl Account {
         if self.raise(usage)? {
             BUDGET.make_room().await;
         }
-        self.state.lock().slot.ensure_kept()
+        self.ensure_kept()
     }
 
     /// Like [`Account::charge`], for a thread that may block.
@@ -174,22 +214,14 @@ impl Account {
         if self.raise(usage)? {
             BUDGET.make_room_blocking();
         }
-        self.state.lock().slot.ensure_kept()
+        self.ensure_kept()
     }
 
-    /// Like [`Account::charge_blocking`], for the complete size of a scrape.
-    pub(crate) fn reserve_blocking(&self, usage: Usage) -> Result<(), Evicted> {
-        self.charge_blocking(usage)?;
-        self.state.lock().reserved_bytes = usage.total();
-        Ok(())
-    }
-
-    /// `None` without a memory limit.
-    pub(crate) fn allowance(&self) -> Option<Allowance> {
-        let limit = BUDGET.limit_bytes?;
-        Some(Allowance {
-            reserved_bytes: self.state.lock().reserved_bytes,
-            growth_bytes: limit / UNMEASURED_SHARE,
+    /// Replaces what the account has counted, after the end of a request for optional data.
+    pub(crate) fn settle(&self, kept_bytes: usize) -> Result<(), Evicted> {
+        self.state.lock().slot.with(|it| {
+            it.page_bytes = kept_bytes;
+            it.body_bytes = 0;
         })
     }
 
@@ -205,7 +237,7 @@ impl Account {
         state.slot.with(|it| {
             it.page_bytes = it.page_bytes.max(state.peak.kept);
             it.body_bytes = it.body_bytes.max(state.peak.transient);
-            it.known_bytes = state.known_bytes;
+            it.known_bytes = state.known_bytes.max(state.forecast_bytes);
         })?;
         Ok(state.peak.total() / STEP_BYTES > previous_steps)
     }
@@ -223,6 +255,7 @@ impl Account {
         stored.inspect_err(|_| self.release.run())?;
 
         state.known_bytes = state.peak.total();
+        state.evicted = None;
         Ok(Arc::clone(&state.slot))
     }
 }

@@ -15,7 +15,7 @@ use crate::json::Json;
 use crate::memory::Account;
 use crate::prometheus::Prometheus;
 use crate::scrape::Scraped;
-use crate::scrape_failure::Failure;
+use crate::scrape_failure::{Failure, blocking};
 
 /// Time limit for the calls of a JMX scrape. It is never reached: a call ends with its result or with its connection.
 const NO_TIME_LIMIT: Duration = Duration::from_hours(24 * 365);
@@ -114,16 +114,11 @@ impl Source {
 
     /// Waits for the result as long as the connection lives. `end` only limits attaching to a JVM, and `timeout`
     /// is announced to a Prometheus input.
-    pub(super) async fn scrape(
-        &self,
-        account: &Account,
-        end: Instant,
-        timeout: Duration,
-    ) -> Result<Scraped, Failure> {
+    pub(super) async fn scrape(&self, end: Instant, timeout: Duration) -> Result<Scraped, Failure> {
         match self {
             Self::Jmx(jvm) => {
                 let jvm = Arc::clone(jvm);
-                account.run(move || jvm.lock().scrape(end)).await?
+                blocking(move || jvm.lock().scrape(end)).await?
             }
             Self::Jolokia(jolokia) => jolokia.scrape().await,
             Self::Json(json) => json.scrape().await,
@@ -210,15 +205,17 @@ impl Jvm {
 // === impl Attached ===
 
 impl Attached {
-    /// A JVM whose scrape fails is looked for again with the next scrape: it may be another one.
+    /// A JVM that fails is looked for again with the next scrape: it may be another one.
     fn scrape(&mut self, end: Instant) -> Result<Scraped, Failure> {
         let mut collector = match self.collector.take() {
             Some(collector) => collector,
             None => self.find(end)?,
         };
-        let scraped = read(&mut collector)?;
-        self.collector = Some(collector);
-        Ok(scraped)
+        let result = read(&mut collector);
+        if result.as_ref().err().is_none_or(Failure::is_eviction) {
+            self.collector = Some(collector);
+        }
+        result
     }
 
     fn find(&mut self, end: Instant) -> Result<Collector, Failure> {

@@ -40,7 +40,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         elif kind == 'json':
             body = json.dumps(values)
         elif b'"list"' in request:
-            body = '{"status": 200, "value": {}}'
+            bean = {'attr': {'Counter': {'type': 'long', 'desc': 'Live shapes'}}}
+            bean['op'] = 'x' * {'described': 2_000_000, 'verbose': 20_000_000}.get(size, 0)
+            body = json.dumps({'status': 200, 'value': {'shapes': {'type=Live': bean}}})
         else:
             beans = {'shapes:type=Live': {'Counter': number}}
             if size == 'large':
@@ -50,6 +52,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body.encode())
     do_POST = do_GET
+socketserver.ThreadingTCPServer.request_queue_size = 128
 socketserver.ThreadingTCPServer((f'127.0.0.{number}', port), Handler).serve_forever()
 "#;
 
@@ -240,7 +243,46 @@ fn above_the_memory_limit(app: &Application) {
         assert_eq!(up(&page, "small"), ["1"], "{page}");
         assert_eq!(counters(&page, ""), ["2"], "{page}");
     }
-    assert!(findings(&adapter).contains("near the memory limit: large"));
+    let findings = findings(&adapter);
+    assert!(findings.contains("near the memory limit: large"));
+    assert!(findings.contains("includeObjectNames"), "{findings}");
+    assert!(!findings.contains("credentials"), "{findings}");
+
+    // A page is given up before its size is known.
+    if app.input_type != "prometheus" {
+        let (_, rest) = findings.split_once("takes a limit of ").unwrap();
+        let mebibytes: u64 = rest.split(' ').next().unwrap().parse().unwrap();
+        // The named limit has no margin.
+        let page = app
+            .adapter(&inputs, &((mebibytes + 1) << 20).to_string())
+            .metrics();
+        assert_eq!(values(&page, "load_", "").len(), LARGE_SERIES, "{findings}");
+    }
+}
+
+fn many_replicas(app: &Application) {
+    let input = app.input("small", "127.0.0.2", "labels: {copy: small}");
+    let inputs: String = (0..100)
+        .map(|copy| input.replace(": small", &format!(": small{copy}")))
+        .collect();
+    let adapter = app.adapter(&inputs, "268435456");
+    until("all inputs are read", || {
+        counters(&adapter.metrics(), "").len() == 100
+    });
+    let threads = fs::read_dir(format!("/proc/{}/task", adapter.child.pid())).unwrap();
+    assert!(threads.count() < 40);
+}
+
+fn large_descriptions(app: &Application) {
+    for (size, is_described) in [("described", true), ("verbose", false)] {
+        let adapter = app.adapter(&app.input(size, "127.0.0.2", ""), TIGHT_LIMIT);
+        for _ in 0..2 {
+            let page = adapter.metrics();
+            assert_eq!(counters(&page, ""), ["2"], "{page}");
+            assert_eq!(page.contains("Live shapes"), is_described, "{page}");
+        }
+        assert!(!findings(&adapter).contains("memory"));
+    }
 }
 
 fn dead_source(app: &mut Application) {
@@ -259,6 +301,12 @@ fn run_all_cases(input_type: &'static str) {
     };
     several_addresses(&app);
     above_the_memory_limit(&app);
+    if matches!(input_type, "json" | "jolokia") {
+        many_replicas(&app);
+    }
+    if input_type == "jolokia" {
+        large_descriptions(&app);
+    }
     dead_source(&mut app);
 }
 

@@ -112,8 +112,6 @@ pub struct Session {
     more: Vec<Pipeline>,
     /// Opening an additional stream failed. It is not retried before the next login.
     is_single_stream: bool,
-    /// Whether additional streams may be used.
-    reads_ahead: bool,
     unreadable: Unreadable,
     scan: BeanScan,
 }
@@ -194,7 +192,6 @@ impl Session {
             pipeline: login::login(target, deadline)?,
             more: Vec::new(),
             is_single_stream: false,
-            reads_ahead: true,
             unreadable: Unreadable::default(),
             scan: BeanScan::default(),
         })
@@ -226,11 +223,6 @@ impl Session {
     pub fn process(&self) -> [u8; 4] {
         let [_, _, _, _, _, _, _, _, a, b, c, d, ..] = self.pipeline.object;
         [a, b, c, d]
-    }
-
-    /// Allows or forbids additional streams. They are faster, but keep their values in memory until it is their turn.
-    pub fn set_read_ahead(&mut self, is_allowed: bool) {
-        self.reads_ahead = is_allowed;
     }
 
     /// Whether the session is unusable until [`Session::reconnect`] is called.

@@ -132,8 +132,7 @@ impl Session {
 
     /// Opens additional streams for this number of beans. A stream that cannot be opened is skipped.
     fn pipelines(&mut self, beans: usize, deadline: Instant) -> Vec<Pipeline> {
-        let lanes_max = if self.reads_ahead { LANES_MAX } else { 1 };
-        let count = (beans / LANE_BEANS).clamp(1, lanes_max) - 1;
+        let count = (beans / LANE_BEANS).clamp(1, LANES_MAX) - 1;
         let mut pipelines = std::mem::take(&mut self.more);
         while pipelines.len() < count && !self.is_single_stream {
             // A server at its connection limit may leave a new connection waiting, so the login gets a short deadline.
