@@ -29,5 +29,5 @@ pub use large_responses::LargeResponses;
 pub use listener::{Listener, Slot};
 pub use management_port::ManagementPort;
 pub use problem::Problem;
-pub use server::{Peer, serve_connection, serve_requests};
+pub use server::{Peer, serve_connection, serve_peer, serve_requests};
 pub use token::{Access, Scope};

@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use crate::Peer;
 use crate::exchange::Requests;
 use crate::listener::{Slots, accept_all};
-use crate::server::serve;
+use crate::server::serve_peer;
 
 /// The most connections that each management listener keeps open.
 const CONNECTIONS_MAX: usize = 128;
@@ -60,7 +60,7 @@ impl ManagementPort {
             // A listener on both families sees an IPv4 client as `::ffff:A.B.C.D`.
             address.set_ip(address.ip().to_canonical());
             let peer = Some(Peer::Tcp(address));
-            serve(stream, slot, peer, router.clone(), self.life_max)
+            serve_peer(stream, slot, peer, router.clone(), self.life_max)
         };
         let accept = |context: &mut Context<'_>| socket.poll_accept(context);
         accept_all(accept, &self.slots, &tasks, b"", serve).await;
@@ -69,7 +69,7 @@ impl ManagementPort {
     /// Accepts connections to a Unix socket forever, and serves each in a task of `tasks`.
     pub async fn serve_unix(self, socket: UnixListener, router: Router, tasks: TaskTracker) {
         let peer = Some(Peer::Unix);
-        let serve = |stream, _, slot| serve(stream, slot, peer, router.clone(), self.life_max);
+        let serve = |stream, _, slot| serve_peer(stream, slot, peer, router.clone(), self.life_max);
         let accept = |context: &mut Context<'_>| socket.poll_accept(context);
         accept_all(accept, &self.slots, &tasks, b"", serve).await;
     }

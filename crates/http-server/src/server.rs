@@ -89,11 +89,11 @@ pub async fn serve_connection<I>(io: I, slot: Slot, router: Router, life_max: Du
 where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    serve(io, slot, None, router, Some(life_max)).await;
+    serve_peer(io, slot, None, router, Some(life_max)).await;
 }
 
 /// Serves one connection like [`serve_connection`], and adds `peer` to each request as an extension.
-pub(crate) async fn serve<I>(
+pub async fn serve_peer<I>(
     io: I,
     slot: Slot,
     peer: Option<Peer>,

@@ -29,8 +29,8 @@ pub use usual_file::UsualFile;
 pub use http_server::page::Chart;
 pub use http_server::security::{bearer, refuse_browsers};
 pub use http_server::{
-    AdminCall, Endpoint, LargeResponses, Listener, Problem, Scope, Slot, calls, escape_html,
-    listener, page, serve_connection, serve_requests,
+    AdminCall, Endpoint, LargeResponses, Listener, Peer, Problem, Scope, Slot, calls, escape_html,
+    listener, page, serve_connection, serve_peer, serve_requests,
 };
 pub use lifecycle::driver::CLEANUP_TIME;
 pub use lifecycle::{

@@ -22,7 +22,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use management::{
     Builder, Critical, Handle, Listener, Loaded, LoggedReasons, RELOAD, ReloadOn, Reloaded,
-    Subcommand, Unhealthy, docs, serve_connection,
+    Subcommand, Unhealthy, docs, serve_peer,
 };
 use parking_lot::Mutex;
 use queue::ask;
@@ -141,6 +141,7 @@ fn serve(loaded: &Loaded<Args>, role: Role) -> Result<ExitCode> {
     let runtime = handle.start_runtime("io", None)?;
     let _entered = runtime.enter();
 
+    handle.add_status(status::describe_uploads);
     let mut work = Work::default();
     let saved_queue = SavedQueue::new(&handle);
     let source: Arc<dyn Source>;
@@ -348,11 +349,13 @@ fn serve_api(handle: &Handle, api: &Arc<Api>, listen: SocketAddr) -> Result<Arc<
     let serve = move |stream: TcpStream, slot| {
         // `TCP_NODELAY` sends the last, short packet of a response at once. The connection also works without it.
         let _ = stream.set_nodelay(true);
-        serve_connection(
+        let peer = stream.peer_addr().ok().map(management::Peer::Tcp);
+        serve_peer(
             traffic.count(stream),
             slot,
+            peer,
             router.clone(),
-            CONNECTION_LIFE_MAX,
+            Some(CONNECTION_LIFE_MAX),
         )
     };
     let serving = Arc::clone(&listener);

@@ -32,6 +32,7 @@ mod protocol;
 mod rerun;
 mod side_files;
 mod storage;
+mod transfer_pool;
 
 use management::Image;
 

@@ -1,4 +1,4 @@
-//! Shares a fixed amount of memory among tasks, in the order of their arrival.
+//! Shares a fixed amount of memory among tasks that wait for no client, in the order of their arrival.
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 

@@ -31,7 +31,7 @@ fn connect(slots: &Slots) -> DuplexStream {
     let slot = slots.take(DESCRIPTOR).unwrap();
     let (client, server) = tokio::io::duplex(BUFFER_BYTES);
     let router = Router::new().route("/", get(async || "x".repeat(10 * BUFFER_BYTES) + "!"));
-    TaskTracker::new().spawn(crate::server::serve(server, slot, None, router, None));
+    TaskTracker::new().spawn(crate::server::serve_peer(server, slot, None, router, None));
     client
 }
 

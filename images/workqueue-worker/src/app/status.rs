@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::client::Client;
 use crate::protocol::reply::AskError;
 use crate::server::broker::{Broker, WorkerList};
-use crate::storage::blobs::Blobs;
+use crate::storage::blobs::{Blobs, longest_upload_wait};
 use crate::worker::Worker;
 
 /// How long the queue may take to list its workers and stages.
@@ -22,6 +22,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const WAITED_LONG: Duration = Duration::from_secs(30);
 /// A worker is not listed between two items, so an empty list means nothing for this long after an attempt.
 const BETWEEN_ITEMS_MAX: Duration = Duration::from_secs(2);
+/// Uploads often wait for a moment when several large ones come together.
+const UPLOAD_WAIT_MAX: Duration = Duration::from_secs(5);
 
 pub(super) const REPAIR_QUEUE: &str =
     "check the free space and permissions of --state, and the server of --store";
@@ -82,6 +84,18 @@ pub(super) fn describe_disk(state: &Path, facts: &mut Facts) {
 /// Reports that the files of items cannot be stored or read.
 pub(super) fn describe_blobs(blobs: &Blobs, facts: &mut Facts) {
     blobs.outcomes.report("blob store", facts);
+}
+
+/// Reports that an upload of this process waits for the memory that other uploads hold.
+pub(super) fn describe_uploads(facts: &mut Facts) {
+    let wait_max = management::for_tests::fixed_time("UPLOAD_WAIT_MAX", UPLOAD_WAIT_MAX);
+    if let Some(wait) = longest_upload_wait()
+        && wait > wait_max
+    {
+        let cause = format!("one has waited for memory for {}", rough_duration(wait));
+        let remedy = "check the connections of clients that send large files, or raise this container's memory limit";
+        facts.report(Level::Warning, "uploads", &cause, remedy);
+    }
 }
 
 /// Reports that a worker cannot reach the queue of another process.

@@ -44,6 +44,12 @@ pub(crate) fn log_key(item: &Item) -> String {
     format!("{LOGS}{}", attempt_dir(item))
 }
 
+/// The directory of the call that has uploaded a submitted file.
+pub(crate) fn call_of(key: &str) -> Option<&str> {
+    let (call, _) = key.strip_prefix(SUBMITTED)?.split_once('/')?;
+    Some(call)
+}
+
 /// Accepts [`BlobExists`] for a key that no other writer uses: an earlier try has succeeded, and its response was lost.
 pub(crate) fn allow_existing(result: anyhow::Result<()>) -> anyhow::Result<()> {
     match result {

@@ -24,7 +24,7 @@ use axum::routing::{get, on, post, put};
 use axum::{Json, Router};
 use futures_util::stream;
 use management::secret::redact_text;
-use management::{Problem, Slot, refuse_browsers};
+use management::{Peer, Problem, Slot, refuse_browsers};
 use queue::{
     CauseList, Checked, Content, Reply, Request, RunList, StageStatus, Submission, UnusedEdit, ask,
 };
@@ -34,13 +34,14 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use crate::inputs::deps::DepsError;
-use crate::protocol::blobs::{BlobExists, BlobKeys};
+use crate::protocol::blobs::{BlobExists, BlobKeys, call_of};
 use crate::protocol::calls::{CALLS, Call, INCLUDE_HEADER, QUEUE_HEADER, Received, SUBMITTED};
 use crate::protocol::outcome::RunOutcome;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::{Scope, Tokens};
 use crate::server::broker::{Broker, WorkerList, release};
 use crate::storage::blobs::Blobs;
+use crate::transfer_pool::Sender;
 
 const LOG_TARGET: &str = "workqueue_worker::api";
 /// How long a request for the causes of dead-lettered items may take. After this time, the response has the causes
@@ -582,9 +583,15 @@ fn file_response(length: u64, content: Body) -> Response {
 async fn store(
     State(api): State<Arc<Api>>,
     Named(key): Named<String>,
+    peer: Option<Extension<Peer>>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Problem> {
+    let host = match peer {
+        Some(Extension(Peer::Tcp(address))) => Some(address.ip()),
+        _ => None,
+    };
+    let sender = Sender::remote(host, call_of(&key).unwrap_or_default());
     let mut content = body.into_data_stream();
     let length = headers.get(header::CONTENT_LENGTH);
     let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
@@ -596,7 +603,7 @@ async fn store(
             BlobExists(key).to_string(),
         )),
         Ok(false) => {
-            let written = api.blobs.write(&key, length, &mut content).await;
+            let written = api.blobs.write(sender, &key, length, &mut content).await;
             written.map_err(|error| blob_problem(&error))
         }
         Err(error) => Err(blob_problem(&error)),

@@ -35,11 +35,12 @@ use self::failure::{explained, was_silent};
 pub(crate) use self::location::location;
 use self::namespace::{Namespace, is_named_by_queue};
 pub(crate) use self::sweep::Needed;
-pub(crate) use self::upload::{StoreKind, upload};
+pub(crate) use self::upload::{StoreKind, longest_upload_wait, upload};
 use super::unless_missing;
-use crate::protocol::blobs::MissingBlob;
+use crate::protocol::blobs::{MissingBlob, call_of};
 use crate::protocol::calls::SUBMITTED;
 use crate::protocol::reply::Unavailable;
+use crate::transfer_pool::Sender;
 use queue_store::QueueStore;
 use queue_store::redis::Differences;
 
@@ -232,6 +233,7 @@ impl Blobs {
     /// The error has [`Unavailable`] in it if the store may respond later.
     pub(crate) async fn write(
         &self,
+        sender: Sender,
         key: &str,
         length: Option<u64>,
         content: impl Stream<Item = Result<Bytes, impl Into<anyhow::Error>>> + Unpin,
@@ -241,6 +243,7 @@ impl Blobs {
         let uploaded = upload(
             &self.store,
             self.kind,
+            sender,
             &object,
             PutOptions::default(),
             length,
@@ -275,7 +278,8 @@ impl Blobs {
         self.runtime.block_on(with_retries(async || {
             let file = tokio::fs::File::open(from).await?;
             let length = file.metadata().await?.len();
-            self.write(key, Some(length), chunks(file)).await
+            self.write(Sender::Local, key, Some(length), chunks(file))
+                .await
         }))
     }
 
@@ -284,10 +288,7 @@ impl Blobs {
         self.ensure_same_store()?;
         let own = self.own();
         let mut counts = BTreeMap::<Key, usize>::new();
-        for (call, _) in keys
-            .iter()
-            .filter_map(|key| key.strip_prefix(SUBMITTED)?.split_once('/'))
-        {
+        for call in keys.iter().filter_map(|key| call_of(key)) {
             *counts
                 .entry(below(&own, &format!("{SUBMITTED}{call}")))
                 .or_default() += 1;

@@ -331,3 +331,58 @@ fn a_rejected_key_makes_a_service_wait_and_a_command_fail() {
     publishing.until_count("done", 1);
     storing.until_count("done", 1);
 }
+
+/// Begins the upload of a large blob, and sends only its first bytes.
+fn stall(served: &Served, key: &str) -> TcpStream {
+    let mut client = TcpStream::connect(served.at).unwrap();
+    let head = format!(
+        "PUT /v1/blobs/{key} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 99000000\r\n\r\nxxx"
+    );
+    client.write_all(head.as_bytes()).unwrap();
+    client
+}
+
+#[test]
+fn a_slow_client_delays_only_its_own_uploads_and_the_status_shows_its_wait() {
+    testing::needs::debug_build();
+    let Some(store) = Store::start(|_, _| None) else {
+        return;
+    };
+    let mut served = store.configure(LARGE_BLOB);
+    served.env.push(("TEST_UPLOAD_SILENCE_MAX", "1h"));
+    served.env.push(("TEST_UPLOAD_WAIT_MAX", "100ms"));
+    let queue = served.start("run", "state", &[]);
+
+    let _stalled: Vec<_> = (0..40)
+        .map(|number| stall(&served, &format!("submitted/abc/{number}")))
+        .collect();
+    wait::until("the status shows the wait", || {
+        let status = http::get(queue.address("admin"), "/mgmt/v1/status").unwrap();
+        status.text().contains("has waited for memory")
+    });
+
+    let line = "x".repeat(SMALL_BLOB);
+    let item = process(&served, "other".as_ref(), &line);
+    assert!(is_complete(served.at, &item, &line, LARGE_BLOB), "{item}");
+}
+
+#[test]
+fn a_paused_upload_that_is_in_no_other_ones_way_is_completed() {
+    testing::needs::debug_build();
+    let mut served = Served::new("stages: {copy: {run: [cat]}}");
+    served.env.push(("TEST_UPLOAD_SILENCE_MAX", "1ms"));
+    let _queue = served.start("serve", "state", &[]);
+
+    let mut client = TcpStream::connect(served.at).unwrap();
+    let head =
+        "PUT /v1/blobs/submitted/a/dump HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 6\r\n\r\n";
+    client.write_all(format!("{head}one").as_bytes()).unwrap();
+    served.dir.write("in/other", &"x".repeat(SMALL_BLOB));
+    assert!(served.submit("in", &[]).status.success());
+    client.write_all(b"two").unwrap();
+
+    wait::until("the blob is stored", || {
+        let response = http::get(served.at, "/v1/blobs/submitted/a/dump").unwrap();
+        response.body == b"onetwo"
+    });
+}

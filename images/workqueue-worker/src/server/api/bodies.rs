@@ -9,6 +9,7 @@ use management::Problem;
 use tokio::time::timeout;
 
 use crate::memory_pool::{Pool, Reservation};
+use crate::transfer_pool::{Sender, TransferPool};
 
 const MIB: u64 = 1024 * 1024;
 /// Longest body of a request, except for blobs.
@@ -19,7 +20,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// The memory for submissions. Bodies and their parsed forms have separate pools, so that a request that has been read
 /// never waits for one that is still being read.
 pub(super) struct Budget {
-    bodies: Pool,
+    bodies: TransferPool,
     parsed: Pool,
     memory_bytes: u64,
 }
@@ -27,7 +28,7 @@ pub(super) struct Budget {
 impl Budget {
     pub(super) fn new(memory_bytes: u64) -> Self {
         Self {
-            bodies: Pool::new(memory_bytes / 8),
+            bodies: TransferPool::new(memory_bytes / 8),
             parsed: Pool::new(memory_bytes / 4),
             memory_bytes,
         }
@@ -39,7 +40,10 @@ impl Budget {
         if length == 0 {
             return Ok((Bytes::new(), None));
         }
-        let _reading = self.bodies.take(length.min(BODY_BYTES_MAX)).await;
+        let _reading = self
+            .bodies
+            .take(Sender::Single, length.min(BODY_BYTES_MAX))
+            .await;
         let json = read(body).await?;
 
         let needed = parsed_bytes(&json);

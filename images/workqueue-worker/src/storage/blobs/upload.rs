@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use axum::body::Bytes;
-use futures_util::{Stream, StreamExt};
+use futures_util::{FutureExt, Stream, StreamExt};
 use object_storage::CreateOnly;
 use object_store::path::Path as Key;
 use object_store::{
@@ -15,8 +15,8 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::memory_pool::Pool;
 use crate::protocol::reply::Unavailable;
+use crate::transfer_pool::{Sender, Share, TransferPool};
 
 const LOG_TARGET: &str = "workqueue_worker::blobs::upload";
 /// Larger blobs are sent in parts of this size, or of more if there would be too many parts.
@@ -25,21 +25,21 @@ const PART_BYTES: u64 = 8 << 20;
 const DIR_PART_BYTES: u64 = 512 << 10;
 /// S3 takes no more parts for one object.
 const PARTS_MAX: u64 = 10_000;
-/// How many parts of an upload are in memory, to be read or sent.
-const PARTS_AT_A_TIME: usize = 2;
 /// The memory limit that is assumed if the container has none.
 const DEFAULT_MEMORY_BYTES: u64 = 128 << 20;
-/// An upload whose sender is silent for this long loses its share of the memory.
+/// An upload whose sender is silent for this long loses its share of the memory, if another upload waits for it.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// How often such an upload checks whether another one waits.
+const PAUSE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The memory for the parts of all uploads.
-static BUFFERS: LazyLock<Pool> = LazyLock::new(|| {
+static BUFFERS: LazyLock<TransferPool> = LazyLock::new(|| {
     if management::for_tests::is_set("ONE_UPLOAD_AT_A_TIME") {
-        return Pool::new(1024);
+        return TransferPool::new(1024);
     }
     let limit =
         Some(management::memory_bytes()).filter(|it| *it < management::machine_memory_bytes());
-    Pool::new(limit.unwrap_or(DEFAULT_MEMORY_BYTES) / 8 * 3)
+    TransferPool::new(limit.unwrap_or(DEFAULT_MEMORY_BYTES) / 8 * 3)
 });
 
 /// The kind of a store, which decides the size of parts.
@@ -55,6 +55,8 @@ struct Parts<S> {
     part_bytes: u64,
     /// Bytes of the last chunk that belong to the next part.
     rest: Bytes,
+    /// The memory for the part that is being read. It is kept to the end, so that no upload waits halfway.
+    share: Share<'static>,
 }
 
 /// An upload in parts, which the store removes if it is not completed. Until then, its owner pays for them.
@@ -70,6 +72,7 @@ struct Upload {
 pub(crate) async fn upload(
     store: &Arc<dyn ObjectStore>,
     kind: StoreKind,
+    sender: Sender,
     object: &Key,
     options: PutOptions,
     length: Option<u64>,
@@ -79,20 +82,15 @@ pub(crate) async fn upload(
         StoreKind::Bucket => part_bytes(length),
         StoreKind::Directory => DIR_PART_BYTES,
     };
-    // Uploads that reserved their parts one by one could all wait for each other.
-    let share_bytes = length
-        .unwrap_or(u64::MAX)
-        .min(part_bytes * PARTS_AT_A_TIME as u64);
-    let _share = BUFFERS.take(share_bytes).await;
-
+    let share_bytes = length.unwrap_or(u64::MAX).min(part_bytes);
     let mut parts = Parts {
-        content,
+        content: content.fuse(),
         part_bytes,
         rest: Bytes::new(),
+        share: BUFFERS.take(sender, share_bytes).await,
     };
     let first = parts.next().await?;
-    let second = parts.next().await?;
-    if second.content_length() == 0 {
+    if !parts.has_more().await? {
         store.put_opts(object, first, options).await?;
         return Ok(());
     }
@@ -106,12 +104,17 @@ pub(crate) async fn upload(
         object: object.clone(),
         runtime: Handle::current(),
     };
-    let sent = upload.send(first, second, parts).await;
+    let sent = upload.send(first, parts).await;
     // The parts are still there if the upload has failed.
     if let Some(parts) = upload.parts.take() {
         abort(parts, object.clone()).await;
     }
     sent
+}
+
+/// For how long the oldest upload that waits for memory has waited.
+pub(crate) fn longest_upload_wait() -> Option<Duration> {
+    BUFFERS.longest_wait()
 }
 
 /// The size of each part of a blob.
@@ -127,27 +130,38 @@ impl<S: Stream<Item = Result<Bytes, E>> + Unpin, E: Into<anyhow::Error>> Parts<S
     async fn next(&mut self) -> Result<PutPayload> {
         let mut chunks = Vec::new();
         let mut missing = self.part_bytes;
-        let silence_max = management::for_tests::fixed_time("UPLOAD_SILENCE_MAX", SILENCE_MAX);
-        while missing > 0 {
-            let mut chunk = std::mem::take(&mut self.rest);
-            if chunk.is_empty() {
-                let next = timeout(silence_max, self.content.next())
-                    .await
-                    .map_err(|_| {
-                        Unavailable("the file has stopped arriving; repeat the upload".to_owned())
-                    })?;
-                let Some(next) = next else {
-                    break;
-                };
-                chunk = next.map_err(E::into)?;
-            }
-            if chunk.len() as u64 > missing {
-                self.rest = chunk.split_off(missing as usize);
-            }
-            missing -= chunk.len() as u64;
-            chunks.push(chunk);
+        while missing > 0 && self.has_more().await? {
+            let length = self.rest.len().min(missing as usize);
+            chunks.push(self.rest.split_to(length));
+            missing -= length as u64;
         }
         Ok(PutPayload::from_iter(chunks))
+    }
+
+    /// Waits for further bytes, or for the end of the content.
+    async fn has_more(&mut self) -> Result<bool> {
+        while self.rest.is_empty() {
+            match self.next_chunk().await? {
+                Some(chunk) => self.rest = chunk.map_err(E::into)?,
+                None => return Ok(false),
+            }
+        }
+        Ok(true)
+    }
+
+    async fn next_chunk(&mut self) -> Result<Option<S::Item>, Unavailable> {
+        let silence_max = management::for_tests::fixed_time("UPLOAD_SILENCE_MAX", SILENCE_MAX);
+        if let Ok(chunk) = timeout(silence_max, self.content.next()).await {
+            return Ok(chunk);
+        }
+        while !self.share.pause() {
+            if let Ok(chunk) = timeout(PAUSE_CHECK_INTERVAL, self.content.next()).await {
+                self.share.resume();
+                return Ok(chunk);
+            }
+        }
+        let reason = "the file has stopped arriving; repeat the upload";
+        Err(Unavailable(reason.to_owned()))
     }
 }
 
@@ -157,7 +171,6 @@ impl Upload {
     async fn send(
         &mut self,
         first: PutPayload,
-        second: PutPayload,
         mut others: Parts<impl Stream<Item = Result<Bytes, impl Into<anyhow::Error>>> + Unpin>,
     ) -> Result<()> {
         let Some(upload) = &mut self.parts else {
@@ -165,16 +178,22 @@ impl Upload {
         };
         // Parts that are on their way end with this set, so nothing arrives after the upload was aborted.
         let mut sending = JoinSet::new();
-        sending.spawn(upload.put_part(first));
-        let mut next = second;
-        while next.content_length() > 0 {
-            sending.spawn(upload.put_part(next));
-            if sending.len() == PARTS_AT_A_TIME
-                && let Some(sent) = sending.join_next().await
-            {
+        let mut part = first;
+        while part.content_length() > 0 {
+            while let Some(sent) = sending.try_join_next() {
                 sent??;
             }
-            next = others.next().await?;
+            // With spare memory, one part is sent while the next one is read.
+            let mut spare = None;
+            if sending.is_empty() {
+                spare = BUFFERS.take_spare(others.part_bytes);
+            }
+            let sent = upload.put_part(part);
+            match spare {
+                Some(spare) => drop(sending.spawn(sent.inspect(|_| drop(spare)))),
+                None => sent.await?,
+            }
+            part = others.next().await?;
         }
         while let Some(sent) = sending.join_next().await {
             sent??;
@@ -235,6 +254,7 @@ mod tests {
                 content: stream::iter(chunks.into_iter().map(Ok::<_, Infallible>)),
                 part_bytes: 10,
                 rest: Bytes::new(),
+                share: BUFFERS.take(Sender::Local, 10).await,
             };
             let mut lengths = Vec::new();
             let mut all = Vec::new();

@@ -24,6 +24,7 @@ use super::Attempt;
 use super::publish::{Conflict, submitted_name};
 use crate::storage::blobs::{StoreKind, chunks, upload};
 use crate::storage::bucket::{Bucket, ITEM, StoreError, with_retries};
+use crate::transfer_pool::Sender;
 
 /// Names of the metadata with checksums of the submission and of the name of the submitted file.
 const RUN: &str = "wqrun";
@@ -177,6 +178,7 @@ impl<'a> BucketTarget<'a> {
         upload(
             &self.bucket.store,
             StoreKind::Bucket,
+            Sender::Local,
             key,
             options,
             Some(length),
