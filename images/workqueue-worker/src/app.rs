@@ -39,6 +39,7 @@ use crate::client::Client;
 use crate::config::{self, Args, Config, OwnCommand};
 use crate::exec::shim::Shim;
 use crate::exec::{ExecTarget, supervisor};
+use crate::own_files::{ATTEMPTS_DIR, BLOBS_DIR, mark_state_dir};
 use crate::protocol::source::Source;
 use crate::protocol::tokens::Tokens;
 use crate::protocol::traffic::{ApiTraffic, QueueTraffic};
@@ -233,6 +234,7 @@ fn serve(loaded: &Loaded<Args>, role: Role) -> Result<ExitCode> {
         work.worker = Some(worker);
     }
 
+    mark_state_dir(&state);
     handle.set_ready(true);
     let work = Arc::new(work);
     let reason = handle.run(Arc::<Work>::clone(&work));
@@ -266,7 +268,7 @@ fn open_queue(
              use `workqueue-worker export FILE`",
         );
     }
-    let blob_dir = args.state_dir()?.join("blobs");
+    let blob_dir = args.state_dir()?.join(BLOBS_DIR);
     let runtime = tokio::runtime::Handle::current();
     open_with_retries(|| {
         let mut store = args.open_store()?;
@@ -302,7 +304,7 @@ fn observe_client(handle: &Handle, client: &Client) {
 /// Warns if the blobs of a queue on Redis are in a directory, which processes on other machines may not have.
 fn warn_of_local_blobs(config: &Config, state: &Path) {
     let store = match &config.blobs {
-        None => state.join("blobs").display().to_string(),
+        None => state.join(BLOBS_DIR).display().to_string(),
         Some(store) if store.url().starts_with("file:") => store.url(),
         Some(_) => return,
     };
@@ -482,7 +484,7 @@ fn machine(args: &Args, state: &Path) -> Result<Machine> {
     Ok(Machine {
         slots,
         total,
-        dir: state.join("attempts"),
+        dir: state.join(ATTEMPTS_DIR),
         place,
         stages: Vec::new(),
         takes_items_ahead: false,

@@ -33,7 +33,7 @@ use crate::config::RunArgs;
 use crate::display::Display;
 use crate::failure::{is_retried, with_last_line};
 use crate::inputs::rows::Row;
-use crate::inputs::walk::{self, FileFilter};
+use crate::inputs::walk::FileFilter;
 use crate::protocol::outcome::RunOutcome;
 use crate::rerun::named::not_written;
 use crate::rerun::outputs::OutputCheck;
@@ -43,8 +43,6 @@ use crate::{frozen, print};
 
 /// The only stage.
 const STAGE: &str = "each";
-/// The directory of the queue, in the directory of the outputs.
-pub(crate) const STATE: &str = walk::STATE_DIR;
 
 /// A call of `run --each`, with its directories and its command.
 pub(crate) struct Each {

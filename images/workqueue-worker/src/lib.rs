@@ -27,6 +27,7 @@ mod failure;
 mod frozen;
 mod inputs;
 mod memory_pool;
+mod own_files;
 mod print;
 mod protocol;
 mod rerun;

@@ -3,6 +3,18 @@
 //! The files are in the state directory. No transaction covers them, and neither `export` nor a Redis server has them,
 //! so new state belongs in the database. The crate `queue-store` names the files of the database itself.
 
+/// All regular files that this module names.
+pub(crate) const FILES: [&str; 8] = [
+    INPUT_FINGERPRINTS,
+    DEP_FINGERPRINTS,
+    OUTPUT_FINGERPRINTS,
+    DEP_MANIFEST,
+    LAST_CALL,
+    INPUT_LEDGER,
+    COMMAND_SINCE,
+    EDITED_INPUTS,
+];
+
 // === Caches: a loss costs only time or detail ===
 
 /// The digests of the inputs of `make`. After a loss, every input is read again.

@@ -25,7 +25,8 @@ use crate::each::previous_runs::{
     command_since, compare_with_known, count_others, forget_others, name_crashing_items,
     obsolete_outputs, was_killed,
 };
-use crate::each::{Each, EachSource, OwnEdits, Planned, STATE};
+use crate::each::{Each, EachSource, OwnEdits, Planned};
+use crate::own_files::STATE_DIR;
 use crate::protocol::outcome::RunOutcome;
 use crate::protocol::reply::AskError;
 use crate::rerun::outputs::OutputCheck;
@@ -103,7 +104,7 @@ pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
         Err(error) => return Ok(misconfigured(&error).into()),
     };
     let state = if is_default(loaded, "state") {
-        each.output.join(STATE)
+        each.output.join(STATE_DIR)
     } else {
         std::path::absolute(&loaded.args.state)?
     };

@@ -21,6 +21,7 @@ pub(super) use self::interrupt::running_items;
 use super::{Work, is_set_by_flag, machine, observe, watch};
 use crate::config::{Args, Config};
 use crate::display::Display;
+use crate::own_files::{BLOBS_DIR, mark_state_dir};
 use crate::protocol::tokens::Tokens;
 use crate::server::broker::Broker;
 use crate::server::local::Local;
@@ -109,8 +110,9 @@ impl Session {
         let runtime = handle.start_runtime("io", None)?;
         let _entered = runtime.enter();
 
-        let blob_dir = state.join("blobs");
+        let blob_dir = state.join(BLOBS_DIR);
         let mut store = open_store()?;
+        mark_state_dir(state);
         let is_shared = store.is_shared();
         if is_shared {
             let location = blobs::location(config.blobs.as_ref(), &blob_dir);

@@ -10,7 +10,7 @@ pub(super) struct StateCopy {
 impl StateCopy {
     pub(super) fn of(state: &Path) -> io::Result<Self> {
         let copy = Self {
-            path: state.join("dry-run"),
+            path: state.join(crate::own_files::DRY_RUN_DIR),
         };
         if copy.path.exists() {
             fs::remove_dir_all(&copy.path)?;

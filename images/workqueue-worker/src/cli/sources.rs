@@ -17,6 +17,7 @@ use super::inputs::{Input, Inputs, Origin, read_inputs};
 use crate::config::SubmitArgs;
 use crate::inputs::rows::{Row, RowReader};
 use crate::inputs::walk::{FileFilter, SkipReason, Skipped};
+use crate::own_files::is_own_object;
 use crate::rerun::output_directories;
 use crate::storage::bucket::{self, Bucket};
 
@@ -118,7 +119,11 @@ async fn list(
         "{url} has no objects; name an object or a whole directory, and choose files with --include"
     );
 
-    objects.retain(|(name, _)| filter.wants(Path::new(name)));
+    let is_inside_blobs = is_own_object(url);
+    objects.retain(|(name, object)| {
+        let is_own = !is_inside_blobs && is_own_object(object.location.as_ref());
+        !is_own && filter.wants(Path::new(name))
+    });
     for (name, url) in unusable {
         if filter.wants(Path::new(&name)) {
             let reason = "its key has a control character, or a segment that is empty, `.` or `..`; rename the object";

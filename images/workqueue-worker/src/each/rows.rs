@@ -6,8 +6,9 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use queue::Item;
 
-use super::{Each, STATE, quoted};
+use super::{Each, quoted};
 use crate::inputs::rows::{Row, RowArgs, RowReader};
+use crate::own_files::STATE_DIR;
 
 pub(super) const NOTHING: &str = "nothing was run";
 /// Directory in that of the queue to which the commands of `--dry-run` and `--joblog` write their rows.
@@ -31,7 +32,7 @@ impl Each {
     /// The command of a row as one would type it. The file of a row exists only while the worker runs its command, so
     /// a command that reads this file begins by writing it.
     pub(super) fn shown_for_row(&self, item: &Item, name: &Path, text: &str) -> String {
-        let path = self.output.join(STATE).join(SHOWN_ROWS).join(name);
+        let path = self.output.join(STATE_DIR).join(SHOWN_ROWS).join(name);
         let command = self.shown_for_file(item, &path);
         let reads_file = command != self.shown_for_file(item, &self.input.join(name));
         if !reads_file {

@@ -16,10 +16,9 @@ use queue::name::hash;
 use rustix::io::Errno;
 
 pub(crate) use self::filter::{FileFilter, FilterArgs};
+use crate::own_files::is_own_entry;
 use crate::print;
 
-/// The queue that `run --each` keeps among its results. Its files are never inputs.
-pub(crate) const STATE_DIR: &str = ".workqueue";
 /// How many skipped entries are named to the user. The others are counted.
 const NAMED_MAX: usize = 20;
 
@@ -109,7 +108,8 @@ struct Walker<'a> {
     links: VecDeque<Dir>,
 }
 
-/// Finds all files at or below `root` that the filter allows. Directories in `excluded` are not entered.
+/// Finds all files at or below `root` that the filter allows. Directories in `excluded` are not entered, and the files
+/// of queues and workers are left out.
 ///
 /// # Errors
 /// The directory `root` itself cannot be read.
@@ -219,7 +219,8 @@ impl Walker<'_> {
     fn look_at(&mut self, dir: &Dir, entry: &DirEntry) -> io::Result<()> {
         let path = entry.path();
         let name = dir.name.join(entry.file_name());
-        if self.filter.excludes(&name) || entry.file_name() == STATE_DIR {
+        let is_own = |name: &str| is_own_entry(&dir.path, name);
+        if self.filter.excludes(&name) || entry.file_name().to_str().is_some_and(is_own) {
             return Ok(());
         }
 

@@ -37,6 +37,7 @@ use self::namespace::{Namespace, is_named_by_queue};
 pub(crate) use self::sweep::Needed;
 pub(crate) use self::upload::{StoreKind, longest_upload_wait, upload};
 use super::unless_missing;
+use crate::own_files::QUEUES_DIR;
 use crate::protocol::blobs::{MissingBlob, call_of};
 use crate::protocol::calls::SUBMITTED;
 use crate::protocol::reply::Unavailable;
@@ -52,8 +53,6 @@ pub(crate) const TRIES: u32 = 6;
 /// Pause after the first failed request. Each further pause is longer by the same time.
 pub(crate) const RETRY: Duration = Duration::from_millis(200);
 
-/// Directory below the configured URL that has a directory for each queue.
-const QUEUES_DIR: &str = "workqueue-blobs";
 /// How many requests for single objects are sent at the same time.
 const LOOKUPS_MAX: usize = 16;
 

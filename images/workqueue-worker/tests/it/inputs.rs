@@ -336,3 +336,40 @@ fn outputs_in_a_bucket_are_no_inputs_even_for_a_queue_that_has_forgotten_them() 
         assert_says(&output, "--prune does not work in buckets");
     }
 }
+
+#[test]
+fn the_files_of_queues_and_workers_are_no_inputs_but_similar_ones_are() {
+    let served = Served::new(
+        "stages: {copy: {run: [sh, -c, 'cp {in} {out}; touch {out_dir}/../tmp/left']}}",
+    );
+    let users_files = [
+        "in/.1.2.part",
+        "in/attempts/a",
+        "in/blobs/a",
+        "in/lock",
+        "in/queue/inputs/a",
+        "in/queue/notes",
+        "in/workqueue-blobs/a",
+    ];
+    for name in users_files {
+        served.dir.write(name, &"x".repeat(40_000));
+    }
+    served.dir.write("in/.7.2.0123456789abcdef.part", "");
+    served
+        .dir
+        .write("in/workqueue-blobs/0123456789abcdef/1.1/a", "");
+    let _queue = served.start("serve", "in/queue", &[]);
+    let _worker = served.start("work", "in/worker", &[]);
+
+    for _ in 0..2 {
+        assert!(served.submit("in", &["--wait"]).status.success());
+        assert_eq!(served.items().len(), users_files.len());
+    }
+    let mut each = served.dir.each(&[], &["touch", "{out}"]);
+    assert!(each.status().unwrap().success());
+    let outputs = served.dir.files("out").into_keys();
+    assert_eq!(
+        Vec::from_iter(outputs.map(|name| format!("in/{name}"))),
+        users_files
+    );
+}

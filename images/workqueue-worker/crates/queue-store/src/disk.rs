@@ -24,13 +24,10 @@ use redb::{
 };
 use tracing::error;
 
+use crate::file_names::{DATABASE_FILE, LOCK_FILE, LOG_FILE};
 use crate::wal::{Changes, Wal};
 
 const LOG_TARGET: &str = "workqueue_worker::store::disk";
-/// Name of the database in the state directory.
-const DATABASE_FILE: &str = "queue.redb";
-/// Name of the write-ahead log in the state directory.
-const LOG_FILE: &str = "queue.wal";
 /// Version of the format. It changes when earlier versions could not read the file.
 const FORMAT: &[u8] = b"2";
 /// Largest size of the log. The start of the queue and each commit take longer with a longer log.
@@ -309,7 +306,7 @@ pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
 /// Keeps other processes out of a state directory, as long as the returned file is open.
 pub(crate) fn lock(dir: &Path) -> Result<File> {
     let failed = || format!("locking the state directory {} failed", dir.display());
-    let lock = open_file(&dir.join("lock")).with_context(failed)?;
+    let lock = open_file(&dir.join(LOCK_FILE)).with_context(failed)?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => bail!(

@@ -8,14 +8,10 @@ use anyhow::{Context, Result};
 use queue::records::{LAST_KEY, Records};
 
 use crate::disk::Disk;
+use crate::file_names::{KEPT_END, KEPT_START, PART_FILE, is_kept_copy};
 use crate::pieces::Pieces;
 use crate::redis::random_name;
 use crate::stream::{self, CHUNK};
-
-const NAME_START: &str = "kept-queue-";
-const NAME_END: &str = ".export";
-/// Name of the file until it is complete.
-const PART_FILE: &str = "kept-queue.part";
 
 /// Writes the records to a new file in the state directory, as `export` does. Returns the file and the number of items.
 pub(crate) fn write(
@@ -23,7 +19,7 @@ pub(crate) fn write(
     state: &Path,
     still_alive: &dyn Fn(),
 ) -> Result<(PathBuf, u64)> {
-    let path = state.join(format!("{NAME_START}{}{NAME_END}", random_name()?));
+    let path = state.join(format!("{KEPT_START}{}{KEPT_END}", random_name()?));
     let items = write_file(copy, &path, still_alive).with_context(|| {
         format!(
             "the queue on Redis differs from the copy that this process has, and exporting that copy to the \
@@ -52,7 +48,7 @@ pub fn files(state: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(state).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
-        if name.starts_with(NAME_START) && name.ends_with(NAME_END) {
+        if is_kept_copy(&name) {
             files.push(entry.path());
         }
     }

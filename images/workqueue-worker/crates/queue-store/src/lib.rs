@@ -5,6 +5,7 @@
 
 mod disk;
 pub mod export;
+mod file_names;
 pub mod kept_copies;
 mod pieces;
 mod recorder;
@@ -19,4 +20,5 @@ mod wal;
 mod tests;
 
 pub use self::disk::is_full;
+pub use self::file_names::{DATABASE_FILE, is_file_of_store};
 pub use self::store::QueueStore;

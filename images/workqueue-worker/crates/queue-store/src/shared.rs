@@ -15,6 +15,7 @@ use queue::{SUMMARY_KEY, has_had_items};
 use tracing::{error, warn};
 
 use crate::disk::{self, Disk};
+use crate::file_names::PROCESS_FILE;
 use crate::kept_copies;
 use crate::pieces::{Pieces, has_pieces, is_piece};
 use crate::recorder::{Recorder, apply};
@@ -25,8 +26,6 @@ use crate::redis::{
 use crate::sorter::Sorter;
 
 const LOG_TARGET: &str = "workqueue_worker::store::shared";
-/// File in the state directory with the name under which the last process was known to the Redis server.
-const PROCESS_FILE: &str = "process";
 /// How often a takeover is tried at once if the queue changes between the decision and the call.
 const ATTEMPTS_MAX: u32 = 5;
 

@@ -10,11 +10,10 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
+use crate::file_names::SORTING_FILE;
 use anyhow::{Context, Result};
 use queue::records::Record;
 
-/// Name of the temporary file in the state directory. It is removed as soon as it is open.
-const FILE: &str = "sorting";
 /// Size of the batches in which the sorted records are passed on.
 const BATCH_BYTES: usize = 1024 * 1024;
 
@@ -36,7 +35,7 @@ struct Run<'a> {
 
 impl Sorter {
     pub(crate) fn new(dir: &Path) -> Result<Self> {
-        let path = dir.join(FILE);
+        let path = dir.join(SORTING_FILE);
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(true);
         let file = options.mode(0o600).open(&path);

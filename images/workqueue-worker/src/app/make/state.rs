@@ -14,7 +14,7 @@ use crate::app::is_set_by_flag;
 use crate::app::state_copy::StateCopy;
 use crate::cli::make::MakeMode;
 use crate::config::Args;
-use crate::inputs::walk::STATE_DIR;
+use crate::own_files::STATE_DIR;
 
 pub(super) struct StateDir {
     /// The directory with the states of all pipeline files.

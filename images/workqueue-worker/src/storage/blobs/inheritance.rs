@@ -8,7 +8,8 @@ use anyhow::Result;
 use object_store::path::Path as Key;
 use object_store::{ObjectStoreExt, PutPayload};
 
-use super::{Blobs, QUEUES_DIR};
+use super::Blobs;
+use crate::own_files::{ADOPTED_SUFFIX, QUEUES_DIR};
 use crate::storage::unless_missing;
 
 impl Blobs {
@@ -38,7 +39,7 @@ impl Blobs {
     /// This object is beside the queue's directory, where clients cannot write and garbage collection does not look.
     fn confirmation(&self) -> Key {
         let own = self.own();
-        let name = format!("{}.adopted", own.filename().unwrap_or_default());
+        let name = format!("{}{ADOPTED_SUFFIX}", own.filename().unwrap_or_default());
         self.shared.clone().join(QUEUES_DIR).join(name)
     }
 }

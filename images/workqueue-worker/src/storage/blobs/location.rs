@@ -9,11 +9,9 @@ use std::time::Duration;
 use object_storage::StoreConfig;
 use queue_store::redis::BlobLocation;
 
-use super::QUEUES_DIR;
+use crate::own_files::{QUEUES_DIR, STORE_ID_FILE};
 
-/// File beside the directories of the queues, with a random name for the whole directory.
-const ID_FILE: &str = "folder-id";
-/// How long another process may take between creating this file and writing it.
+/// How long another process may take between creating the file with the id and writing it.
 const WRITTEN_WITHIN: Duration = Duration::from_millis(500);
 
 /// Describes the configured store. Without a `store`, the blobs are in `directory`.
@@ -35,7 +33,7 @@ pub(crate) fn location(store: Option<&StoreConfig>, dir: &Path) -> BlobLocation 
 fn read_or_create_id(dir: &Path) -> io::Result<String> {
     let queues_dir = dir.join(QUEUES_DIR);
     fs::create_dir_all(&queues_dir)?;
-    let path = queues_dir.join(ID_FILE);
+    let path = queues_dir.join(STORE_ID_FILE);
     let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
     let new_id = format!("{random:016x}");
     match File::create_new(&path) {

@@ -10,7 +10,8 @@ use object_store::{ObjectMeta, ObjectStoreExt};
 use queue::{Collected, Leftover, Leftovers};
 
 use super::namespace::is_named_by_queue;
-use super::{Blobs, QUEUES_DIR, below};
+use super::{Blobs, below};
+use crate::own_files::QUEUES_DIR;
 use crate::protocol::blobs::KEEP_MARKER;
 use crate::storage::unless_missing;
 

@@ -59,6 +59,7 @@ mod tests {
             ..Item::default()
         };
         let partial = partial_name(&item);
+        assert!(crate::own_files::is_partial_output(&partial));
         let of_other_queue = partial_name(&Item {
             worker: "other".into(),
             ..item.clone()

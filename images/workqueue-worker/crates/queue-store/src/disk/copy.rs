@@ -13,12 +13,8 @@ use redb::{Builder, ReadableTable, StorageBackend};
 use super::{
     CACHE_BYTES, Disk, LOG_BYTES_MAX, META, OpenFiles, Recent, begin, check_format, open_file,
 };
+use crate::file_names::{COPY_FILE, SAVED_FILE};
 use crate::wal::Wal;
-
-/// Name of the database in the state directory.
-const COPY_FILE: &str = "copy.redb";
-/// Name of the same file while it is complete on the disk.
-const SAVED_FILE: &str = "saved-copy.redb";
 
 /// A file whose content may be lost in a crash.
 #[derive(Debug)]
