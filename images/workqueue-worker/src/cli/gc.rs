@@ -1,7 +1,7 @@
 //! `gc`: removes items that ended long ago and the blobs that no item needs, or lists these blobs.
 
 use anyhow::{Result, bail};
-use queue::{Collected, Leftover, ask};
+use queue::{Adoption, Collected, Leftover, ask};
 use serde_json::json;
 
 use super::QueueCommand;
@@ -17,13 +17,13 @@ pub(super) const ADOPTION_ADVICE: &str = "when the original queue is gone for go
 
 impl QueueCommand {
     pub(super) async fn collect(&self, args: &GcArgs) -> Result<u8> {
+        let adoption = args.adopt.then_some(Adoption { force: args.force });
         if args.dry_run {
-            return self.list_leftovers().await;
+            return self.list_leftovers(adoption).await;
         }
-        let collected = if args.adopt {
-            self.client.ask(ask::AdoptBlobs).await?
-        } else {
-            self.client.ask(ask::Collect).await?
+        let collected = match adoption {
+            Some(adoption) => self.client.ask(ask::AdoptBlobs(adoption)).await?,
+            None => self.client.ask(ask::Collect).await?,
         };
         let Collected {
             changed: items,
@@ -42,8 +42,12 @@ impl QueueCommand {
         Ok(0)
     }
 
-    async fn list_leftovers(&self) -> Result<u8> {
-        let leftovers = match self.client.ask(ask::Leftovers).await {
+    async fn list_leftovers(&self, adoption: Option<Adoption>) -> Result<u8> {
+        let reply = match adoption {
+            Some(adoption) => self.client.ask(ask::LeftoversIfAdopted(adoption)).await,
+            None => self.client.ask(ask::Leftovers).await,
+        };
+        let leftovers = match reply {
             Err(AskError::Refused(refusal)) if refusal.kind == RefusalKind::UnknownMethod => {
                 bail!(
                     "the queue runs an earlier version, which cannot list what `gc` would remove; \

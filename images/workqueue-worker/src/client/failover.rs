@@ -169,7 +169,7 @@ pub(crate) fn may_be_repeated(request: &Request) -> bool {
             | Request::ForgetReplaced(_)
             | Request::ForgetInputs(_)
             | Request::Collect
-            | Request::AdoptBlobs
+            | Request::AdoptBlobs(_)
     )
 }
 

@@ -5,15 +5,15 @@ mod encoding;
 
 use queue::pipeline::Pipeline;
 use queue::{
-    Beat, CauseList, Changed, Checked, Choice, Claim, Collected, Failure, Held, Item, Known,
-    Leftovers, Outcome, Page, Pause, Published, PublishedQuery, Receipt, Report, Request, Run,
-    RunList, Scale, ScaleQuery, Status, Submission,
+    Adoption, Beat, CauseList, Changed, Checked, Choice, Claim, Collected, Failure, Held, Item,
+    Known, Leftovers, Outcome, Page, Pause, Published, PublishedQuery, Receipt, Report, Request,
+    Run, RunList, Scale, ScaleQuery, Status, Submission,
 };
 
 use serde_json::{Error, Value};
 
 use self::arguments::{Ids, Named, Nothing, Outputs, Paused, Workers};
-use self::encoding::{Body, Encoding, Query, Reports};
+use self::encoding::{Body, Encoding, OptionalBody, Query, Reports};
 pub(crate) use self::encoding::{Received, pairs};
 use crate::protocol::tokens::Scope;
 
@@ -238,8 +238,16 @@ calls! {
     post "/v1/gc/adopt" {
         about: "Confirm that the original of an imported queue is gone, and remove its unreferenced blobs",
         scope: Admin,
-        request: (Request::AdoptBlobs),
+        takes: OptionalBody<Adoption> = (adoption),
+        request: (Request::AdoptBlobs(adoption)),
         gives: Collected,
+    }
+    get "/v1/gc/adopt" {
+        about: "List the blobs that `POST /v1/gc/adopt` would remove",
+        scope: Admin,
+        takes: Query<Adoption> = (adoption),
+        request: (Request::LeftoversIfAdopted(adoption)),
+        gives: Leftovers,
     }
     post "/v1/fsck" {
         about: "Check the queue for corruption and missing blobs",

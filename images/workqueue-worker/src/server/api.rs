@@ -40,7 +40,7 @@ use crate::protocol::outcome::RunOutcome;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::{Scope, Tokens};
 use crate::server::broker::{Broker, WorkerList, release};
-use crate::storage::blobs::Blobs;
+use crate::storage::blobs::{Blobs, Inherited, OriginalInUse};
 use crate::transfer_pool::Sender;
 
 const LOG_TARGET: &str = "workqueue_worker::api";
@@ -154,8 +154,15 @@ impl Api {
                 self.broker.relay(request).await.map_err(Into::into)
             }
             Request::Collect => self.collect().await.map(Reply::Collected),
-            Request::AdoptBlobs => self.adopt_blobs().await.map(Reply::Collected),
-            Request::Leftovers => self.leftovers().await.map(Reply::Leftovers),
+            Request::AdoptBlobs(adoption) => self.adopt_blobs(adoption).await.map(Reply::Collected),
+            Request::Leftovers => self
+                .leftovers(Inherited::IfAdopted)
+                .await
+                .map(Reply::Leftovers),
+            Request::LeftoversIfAdopted(adoption) => self
+                .leftovers_if_adopted(adoption)
+                .await
+                .map(Reply::Leftovers),
             Request::Check => self.check().await.map(Reply::Checked),
             Request::Causes => self.causes().await.map(Reply::Causes),
             Request::Runs(_) => self.latest_runs().await.map(Reply::Runs),
@@ -191,6 +198,7 @@ impl Api {
                 let reply = members::keep_requested(reply, headers, is_claim);
                 Ok(Json(reply).into_response())
             }
+            Err(error) if error.is::<OriginalInUse>() => Err(Problem::conflict(error.to_string())),
             Err(error) => Err(failed(&error)),
         }
     }

@@ -32,9 +32,10 @@ use tokio::runtime::Handle;
 use tokio_util::io::ReaderStream;
 
 use self::failure::{explained, was_silent};
+pub(crate) use self::inheritance::OriginalInUse;
 pub(crate) use self::location::location;
 use self::namespace::{Namespace, is_named_by_queue};
-pub(crate) use self::sweep::Needed;
+pub(crate) use self::sweep::{Inherited, Needed};
 pub(crate) use self::upload::{StoreKind, longest_upload_wait, upload};
 use super::unless_missing;
 use crate::own_files::QUEUES_DIR;
@@ -80,6 +81,7 @@ struct QueueDir {
     own: Key,
     /// The directories of the queues from which this one was imported, the latest first.
     inherited: Vec<Key>,
+    imported_at: Option<SystemTime>,
     /// Blobs of an earlier version, if it has served this queue.
     earlier: Option<Arc<LegacyBlobs>>,
 }
@@ -373,6 +375,9 @@ impl QueueDir {
         Self {
             own,
             inherited: home.inherited.into_iter().map(in_store).collect(),
+            imported_at: home
+                .imported_at_ms
+                .map(|ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms)),
             earlier: earlier.map(Arc::new),
         }
     }

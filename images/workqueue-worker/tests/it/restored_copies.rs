@@ -141,7 +141,24 @@ fn adopted_blobs_are_removed_when_they_are_not_needed_and_each_import_asks_again
     let listing = restored.ask(&["gc", "--dry-run"]);
     assert_says(&listing, "gc --adopt");
     assert!(!String::from_utf8_lossy(&listing.stderr).contains("another queue"));
-    collect(&restored, &bucket, "blobs", &["--adopt"]);
+    for flags in [&["gc", "--adopt"][..], &["gc", "--adopt", "--dry-run"]] {
+        let refusal = restored.ask(flags);
+        assert!(!refusal.status.success());
+        assert_says(&refusal, "/lost since the import");
+    }
+    collect(&restored, &bucket, "blobs", &["--adopt", "--dry-run"]);
+    let listing = restored.ask(&["gc", "--adopt", "--dry-run"]);
+    assert!(summary(&listing).0.ends_with("/lost"), "{listing:?}");
+    collect(&restored, &bucket, "blobs", &[]);
+    assert_eq!(blobs(&bucket, "blobs").len(), 2);
+
+    let lost = blobs(&bucket, "blobs").into_keys().next().unwrap();
+    let newer = std::path::Path::new("blobs")
+        .join(lost)
+        .with_file_name("newer");
+    bucket.write(newer.to_str().unwrap(), "");
+    assert!(!restored.ask(&["gc", "--adopt"]).status.success());
+    collect(&restored, &bucket, "blobs", &["--adopt", "--force"]);
     assert_eq!(blobs(&bucket, "blobs").len(), 1);
     assert!(restored.ask(&["fsck"]).status.success());
     stop(process);
@@ -175,4 +192,24 @@ fn blobs_that_were_copied_into_the_state_directory_need_no_adoption() {
     assert_eq!(outputs(&restored), ["file=f"]);
     collect(&restored, &restored.dir, "queue/blobs", &[]);
     assert!(blobs(&restored.dir, "queue/blobs").is_empty());
+}
+
+#[test]
+fn blobs_that_were_copied_into_a_store_after_the_import_are_adopted() {
+    let original = queue(None);
+    let process = original.start("serve", "queue", &[]);
+    submit(&original, "file", "f");
+    let unneeded = testing::http::call(original.at, "PUT", "/v1/blobs/9.9/unneeded", &[], "x");
+    assert_eq!(unneeded.unwrap().status, 201);
+    stop(process);
+
+    let bucket = Dir::new();
+    let restored = queue(Some(&bucket));
+    copy_queue(&original, &restored, &store_of(&restored));
+    let _process = restored.start("serve", "queue", &[]);
+    for (name, content) in original.dir.files("queue/blobs") {
+        bucket.write(&format!("blobs/{name}"), &content);
+    }
+    let output = restored.ask(&["gc", "--adopt"]);
+    assert!(output.status.success(), "{output:?}");
 }

@@ -1,6 +1,7 @@
 //! Exports all records of a queue, and replaces them with those of an export.
 
 use std::io::{self, Read, Write};
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Result, ensure};
 use queue::is_item;
@@ -59,7 +60,8 @@ pub fn import(
         Ok(())
     })?;
     if lineage == Lineage::Copy {
-        chunk.push((IMPORTED.to_vec(), Vec::new()));
+        let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+        chunk.push((IMPORTED.to_vec(), now_ms.to_string().into_bytes()));
     }
     write_records(store, &mut chunk)?;
 

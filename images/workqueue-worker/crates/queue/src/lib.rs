@@ -27,11 +27,11 @@ pub use item::{
 };
 pub use list::{Element, List};
 pub use machine::{
-    Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Counters,
-    Events, FORGOTTEN_MAX, Held, IDS_MAX, IMPORT_UNFINISHED, Known, KnownItem, Leftover, Leftovers,
-    NamedRun, Outcome, OutputPath, Overwrite, Page, Pause, PlannedOutput, Published, PublishedFile,
-    PublishedQuery, Queue, Receipt, Reply, Report, Request, RunList, SUMMARY_KEY, Scale,
-    ScaleQuery, StageStatus, StaleResult, Staleness, Status, Submission, Submitted, Timing,
+    Adoption, Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected,
+    Counters, Events, FORGOTTEN_MAX, Held, IDS_MAX, IMPORT_UNFINISHED, Known, KnownItem, Leftover,
+    Leftovers, NamedRun, Outcome, OutputPath, Overwrite, Page, Pause, PlannedOutput, Published,
+    PublishedFile, PublishedQuery, Queue, Receipt, Reply, Report, Request, RunList, SUMMARY_KEY,
+    Scale, ScaleQuery, StageStatus, StaleResult, Staleness, Status, Submission, Submitted, Timing,
     TransactionResult, UNBLOCK, UnusedEdit, Version, WorkerProfile, ask, has_had_items, is_item,
     meta_variant,
 };

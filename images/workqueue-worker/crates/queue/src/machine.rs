@@ -62,9 +62,9 @@ pub use ask::Request;
 pub use expiry::FORGOTTEN_MAX;
 pub use items::fleet::WorkerProfile;
 pub use message::{
-    Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected, Events,
-    Held, Known, KnownItem, Leftover, Leftovers, NamedRun, Outcome, OutputPath, Overwrite, Page,
-    Pause, PlannedOutput, Published, PublishedFile, PublishedQuery, Receipt, Reply, Report,
+    Adoption, Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected,
+    Events, Held, Known, KnownItem, Leftover, Leftovers, NamedRun, Outcome, OutputPath, Overwrite,
+    Page, Pause, PlannedOutput, Published, PublishedFile, PublishedQuery, Receipt, Reply, Report,
     RunList, Scale, ScaleQuery, StageStatus, StaleResult, Staleness, Status, Submission, Submitted,
     UNBLOCK, UnusedEdit, Version,
 };
@@ -413,9 +413,10 @@ impl Queue {
             Request::Blobs => expiry::blobs(records).map(Reply::Blobs),
             // The server handles these, because it has the blobs and knows the time of retention. They only come here
             // if a server that was passing them on has taken the queue over meanwhile.
-            Request::Collect | Request::AdoptBlobs | Request::Leftovers => {
-                Ok(Reply::Refused(QUEUE_MOVED.to_owned()))
-            }
+            Request::Collect
+            | Request::AdoptBlobs(_)
+            | Request::Leftovers
+            | Request::LeftoversIfAdopted(_) => Ok(Reply::Refused(QUEUE_MOVED.to_owned())),
         }
     }
 

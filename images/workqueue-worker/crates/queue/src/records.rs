@@ -46,6 +46,7 @@ pub trait Records {
 pub const INCOMPLETE: &[u8] = b"!incomplete";
 
 /// Key of a record that exists from the command `import` to the first start. The original queue may still be running.
+/// The record has the time of the import in milliseconds as text, unless an older binary has written it.
 pub const IMPORTED: &[u8] = b"blobs-imported";
 /// Greater than all keys.
 pub const LAST_KEY: &[u8] = &[0xff];

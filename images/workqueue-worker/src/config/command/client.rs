@@ -106,8 +106,11 @@ pub(crate) struct GcArgs {
     #[arg(id = "dry-run", long, num_args = 0)]
     pub(crate) dry_run: bool,
     /// After `import`: remove the original queue's blobs too, now and in future. The original must be gone for good
-    #[arg(long, num_args = 0, conflicts_with = "dry-run")]
+    #[arg(long, num_args = 0)]
     pub(crate) adopt: bool,
+    /// With --adopt: go on although the original queue has stored blobs since the import
+    #[arg(long, num_args = 0, requires = "adopt")]
+    pub(crate) force: bool,
 }
 
 /// The flags with which a command reaches a queue.

@@ -37,6 +37,9 @@ pub(super) trait Encoding {
 /// A body of JSON.
 pub(super) struct Body<T>(PhantomData<T>);
 
+/// A body of JSON that may be left out.
+pub(super) struct OptionalBody<T>(PhantomData<T>);
+
 /// The query of the URL, which is read like a JSON object. Fields that can be given more than once are lists.
 pub(super) struct Query<T>(PhantomData<T>);
 
@@ -64,6 +67,24 @@ impl<T: DeserializeOwned + JsonSchema + Serialize> Encoding for Body<T> {
     }
 }
 
+// === impl OptionalBody ===
+
+impl<T: Default + DeserializeOwned + JsonSchema + Serialize> Encoding for OptionalBody<T> {
+    type Arguments = T;
+    type Schema = T;
+
+    fn read(received: &Received) -> Result<T, Error> {
+        if received.body.is_empty() {
+            return Ok(T::default());
+        }
+        Body::read(received)
+    }
+
+    fn write(arguments: T) -> Value {
+        json!(arguments)
+    }
+}
+
 // === impl Query ===
 
 impl<T: DeserializeOwned + JsonSchema + Serialize> Encoding for Query<T> {
@@ -75,7 +96,7 @@ impl<T: DeserializeOwned + JsonSchema + Serialize> Encoding for Query<T> {
         for (name, text) in &received.query {
             let value = match name.as_str() {
                 // An invalid value stays a text, so that the error can name it.
-                "limit" | "brief" | "slots" => {
+                "limit" | "brief" | "slots" | "force" => {
                     serde_json::from_str(text).unwrap_or_else(|_| Value::from(text.as_str()))
                 }
                 _ => Value::from(text.as_str()),

@@ -3,11 +3,11 @@
 use std::time::SystemTime;
 
 use anyhow::Result;
-use queue::{Choice, Collected, FORGOTTEN_MAX, Leftovers, State, ask};
+use queue::{Adoption, Choice, Collected, FORGOTTEN_MAX, Leftovers, State, ask};
 
 use super::{Api, LOG_TARGET};
 use crate::protocol::blobs::{BLOB_AGE, attempt_dir, log_key};
-use crate::storage::blobs::Needed;
+use crate::storage::blobs::{Inherited, Needed};
 
 impl Api {
     /// Removes items that ended long ago, and blobs of this queue that no item needs.
@@ -30,14 +30,30 @@ impl Api {
     }
 
     /// Makes the blobs of the original queue this queue's own, and removes those that no item needs.
-    pub(super) async fn adopt_blobs(&self) -> Result<Collected> {
+    pub(super) async fn adopt_blobs(&self, adoption: Adoption) -> Result<Collected> {
+        self.ensure_adoptable(adoption).await?;
         self.blobs.adopt_inherited().await?;
         self.collect().await
     }
 
     /// Lists blobs that no item needs, and removes nothing.
-    pub(super) async fn leftovers(&self) -> Result<Leftovers> {
-        self.blobs.leftovers(&self.needed_blobs().await?).await
+    pub(super) async fn leftovers(&self, inherited: Inherited) -> Result<Leftovers> {
+        let needed = self.needed_blobs().await?;
+        self.blobs.leftovers(&needed, inherited).await
+    }
+
+    /// Lists the blobs that [`Api::adopt_blobs`] would remove.
+    pub(super) async fn leftovers_if_adopted(&self, adoption: Adoption) -> Result<Leftovers> {
+        self.ensure_adoptable(adoption).await?;
+        self.leftovers(Inherited::Always).await
+    }
+
+    async fn ensure_adoptable(&self, adoption: Adoption) -> Result<()> {
+        if adoption.force {
+            return Ok(());
+        }
+        let keys = self.broker.ask(ask::Blobs).await?;
+        self.blobs.ensure_originals_idle(&keys).await
     }
 
     /// A blob is first new, then belongs to a running attempt, and is then named by an item. The three are read in

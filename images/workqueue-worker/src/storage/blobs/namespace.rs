@@ -21,6 +21,9 @@ pub(super) struct Namespace {
     /// Directories of the queues from which this one was imported, the latest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) inherited: Vec<String>,
+    /// When the latest import took place, in milliseconds since the epoch. Older binaries did not record that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) imported_at_ms: Option<u64>,
     /// Set if an earlier version has served this queue, which had no such directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) earlier: Option<LegacyLocation>,
@@ -52,7 +55,9 @@ impl Namespace {
             None => Self::create(records, store)?,
         };
 
-        if records.get(IMPORTED)?.is_some() {
+        if let Some(time) = records.get(IMPORTED)? {
+            let time = String::from_utf8_lossy(&time).parse();
+            home.imported_at_ms = Some(time.unwrap_or_else(|_| now_ms()));
             let original = std::mem::replace(&mut home.dir, random_name()?);
             home.inherited.insert(0, original);
             records.put(KEY, &serde_json::to_vec(&home)?)?;
@@ -63,19 +68,23 @@ impl Namespace {
 
     fn create(records: &mut dyn Records, store: &str) -> Result<Self> {
         let has_records = !records.scan(&[], LAST_KEY, 1)?.is_empty();
-        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
         let earlier = LegacyLocation {
             store: store.to_owned(),
-            until_ms: millis(now),
+            until_ms: now_ms(),
         };
         let home = Self {
             dir: random_name()?,
             inherited: Vec::new(),
+            imported_at_ms: None,
             earlier: has_records.then_some(earlier),
         };
         records.put(KEY, &serde_json::to_vec(&home)?)?;
         Ok(home)
     }
+}
+
+fn now_ms() -> u64 {
+    millis(UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
 fn random_name() -> Result<String> {

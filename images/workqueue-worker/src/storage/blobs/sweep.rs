@@ -28,6 +28,14 @@ pub(crate) struct Needed {
     pub(crate) since: SystemTime,
 }
 
+/// Whether the blobs that an imported queue has inherited count as its own.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(crate) enum Inherited {
+    IfAdopted,
+    /// For the dry run of an adoption.
+    Always,
+}
+
 /// Blobs that no record needs.
 #[derive(Default)]
 struct Unneeded {
@@ -53,7 +61,7 @@ impl Blobs {
 
     /// Removes the blobs of this queue that are not needed.
     pub(crate) async fn sweep(&self, needed: &Needed) -> Result<Collected> {
-        let unneeded = self.unneeded(needed).await?;
+        let unneeded = self.unneeded(needed, self.owns_inherited().await?).await?;
         let mut removed = Collected::default();
         for object in &unneeded.objects {
             // Another program may have removed the object.
@@ -67,8 +75,13 @@ impl Blobs {
     }
 
     /// Lists the blobs that [`Blobs::sweep`] would remove, and other objects that may come from a queue.
-    pub(crate) async fn leftovers(&self, needed: &Needed) -> Result<Leftovers> {
-        let removable = self.unneeded(needed).await?.objects;
+    pub(crate) async fn leftovers(
+        &self,
+        needed: &Needed,
+        inherited: Inherited,
+    ) -> Result<Leftovers> {
+        let owns_inherited = inherited == Inherited::Always || self.owns_inherited().await?;
+        let removable = self.unneeded(needed, owns_inherited).await?.objects;
         let mut leftovers = Leftovers::default();
         for object in &removable {
             leftovers.blobs += 1;
@@ -77,7 +90,7 @@ impl Blobs {
         }
         let other_queues = self.other_queues().await?;
         leftovers.other_queues = other_queues.iter().map(Key::to_string).collect();
-        if !self.owns_inherited().await? {
+        if !owns_inherited {
             leftovers.inherited = self.inherited().iter().map(Key::to_string).collect();
         }
         if self.earlier().is_none() {
@@ -113,7 +126,7 @@ impl Blobs {
     }
 
     /// Finds the blobs that are not needed.
-    async fn unneeded(&self, needed: &Needed) -> Result<Unneeded> {
+    async fn unneeded(&self, needed: &Needed, owns_inherited: bool) -> Result<Unneeded> {
         let needed_objects: BTreeSet<Key> = needed
             .keys
             .iter()
@@ -127,7 +140,6 @@ impl Blobs {
             .collect();
         let mut unneeded = Unneeded::default();
         let mut own_objects = BTreeSet::new();
-        let owns_inherited = self.owns_inherited().await?;
         let dirs = if owns_inherited {
             self.dirs()
         } else {

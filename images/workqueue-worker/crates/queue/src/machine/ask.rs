@@ -101,7 +101,9 @@ requests! {
     /// Removes expired items, and the blobs that no item needs. The server does this with [`Forget`] and [`Blobs`].
     Collect -> Collected;
     /// Does the same as [`Collect`], and from then on includes the blobs that an imported queue has inherited.
-    AdoptBlobs -> Collected;
+    AdoptBlobs(adoption: super::Adoption) -> Collected;
+    /// Does the same as [`Leftovers`], as if [`AdoptBlobs`] had been sent.
+    LeftoversIfAdopted(adoption: super::Adoption) -> super::Leftovers;
     /// Lists the blobs in the store that no item needs. The server does this with [`Blobs`].
     Leftovers -> super::Leftovers;
     /// Returns events that were not delivered yet.

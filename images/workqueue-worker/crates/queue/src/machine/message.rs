@@ -161,6 +161,14 @@ pub struct Collected {
     pub bytes: u64,
 }
 
+/// How an imported queue takes over the blobs of its original.
+#[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
+pub struct Adoption {
+    /// Whether to go on although the original has stored blobs since the import.
+    #[serde(default)]
+    pub force: bool,
+}
+
 /// Blobs that no item needs. Each list has at most 10000 entries; the numbers count all.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct Leftovers {
