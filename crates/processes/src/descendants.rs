@@ -48,6 +48,19 @@ pub fn signal(signal: Signal, spared: &[Pid]) {
     }
 }
 
+/// The signals that have stopped descendants of this process.
+#[must_use]
+pub fn stop_signals() -> Vec<i32> {
+    let mut children_by_parent = children_by_parent();
+    let mut pending = children_by_parent.remove(&getpid()).unwrap_or_default();
+    let mut signals = Vec::new();
+    while let Some(pid) = pending.pop() {
+        signals.extend(Stat::of(pid).and_then(|stat| stat.stop_signal));
+        pending.extend(children_by_parent.remove(&pid).unwrap_or_default());
+    }
+    signals
+}
+
 /// Whether this process has a child. A child that has exited counts until it is reaped.
 #[must_use]
 pub fn has_children() -> bool {

@@ -41,6 +41,8 @@ pub struct Stat {
     pub virtual_bytes: u64,
     /// Size of the resident memory, in pages.
     pub resident_pages: u64,
+    /// The signal that has stopped the process. Older kernels do not show it.
+    pub stop_signal: Option<i32>,
 }
 
 impl Stat {
@@ -94,6 +96,10 @@ impl Stat {
             start_ticks: number(22)?,
             virtual_bytes: number(23)?,
             resident_pages: number(24)?,
+            stop_signal: match number(52) {
+                Some(signal @ 1..) if after_name.starts_with('T') => i32::try_from(signal).ok(),
+                _ => None,
+            },
         })
     }
 }
@@ -119,6 +125,7 @@ mod tests {
             start_ticks: 100,
             virtual_bytes: 4096,
             resident_pages: 55,
+            stop_signal: None,
         };
         assert_eq!(Stat::parse(line), Some(expected));
     }

@@ -9,6 +9,7 @@ mod log;
 pub(crate) mod memory;
 mod oom;
 pub(crate) mod persistent;
+mod prompt;
 pub(crate) mod push;
 mod record;
 pub(crate) mod shim;

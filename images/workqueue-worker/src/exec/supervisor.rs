@@ -37,7 +37,7 @@ use signal_hook::consts::SIGCHLD;
 use wait4::{ResUse, Wait4};
 
 use super::record::{Exit, ExitReport};
-use super::{Spawn, is_not_offered, spawn_request, timespec};
+use super::{Spawn, is_not_offered, prompt, spawn_request, timespec};
 
 /// First argument of a process that is a supervisor.
 pub(crate) const NAME: &str = "supervise";
@@ -68,7 +68,8 @@ const SHORTAGES: [Errno; 6] = [
     Errno::DQUOT,
 ];
 
-/// Maximum interval between checks of a command. It matters only if the worker was started with `SIGCHLD` blocked.
+/// Maximum interval between checks of a command. A grandchild that is stopped sends no `SIGCHLD` to this process,
+/// and the worker may have been started with that signal blocked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A message from a supervisor to its parent.
@@ -151,7 +152,7 @@ fn serve() -> io::Result<()> {
         let last_event = match start(&spawn, &control, &stdout, &stderr) {
             Ok(child) => {
                 SupervisorEvent::Started(child.id()).send(&events);
-                supervisor.observe(child, &control, spawn.is_persistent())
+                supervisor.observe(child, &control, &stderr, spawn.is_persistent())
             }
             Err(error) => start_failed(&error, &stderr),
         };
@@ -220,21 +221,27 @@ impl Supervisor {
         &mut self,
         child: Child,
         mut control: &File,
+        mut stderr: &File,
         is_persistent: bool,
     ) -> SupervisorEvent {
         let command = Pid::from_child(&child);
-        self.handle_control(command, control, is_persistent);
+        let terminal_stop = self.handle_control(command, control, is_persistent);
         // Until the command is waited for, no other process can get the number of its group.
         let _ = kill_process_group(command, Signal::KILL);
         let ended = child.wait4();
         kill_and_reap(&[]);
 
-        let Ok(ended) = ended else {
+        let Ok(mut ended) = ended else {
             return SupervisorEvent::Ended {
                 code: KILLED,
                 is_reusable: false,
             };
         };
+        if let Some(signal) = terminal_stop {
+            ended.status = ExitStatus::from_raw(signal.as_raw());
+            // The worker may have ended.
+            let _ = writeln!(stderr, "\n{}", prompt::EXPLANATION);
+        }
         if !is_persistent && let Ok(text) = serde_json::to_vec(&self.exit_report(&ended)) {
             // A worker of an earlier version cannot read it.
             let _ = control.write_all(&text);
@@ -245,8 +252,14 @@ impl Supervisor {
         }
     }
 
-    /// Handles the worker's control messages. Returns when the command has ended, or must be killed.
-    fn handle_control(&self, command: Pid, mut control: &File, is_persistent: bool) {
+    /// Handles the worker's control messages. Returns when the command has ended, or must be killed. If the terminal
+    /// has stopped the command, the result is that signal.
+    fn handle_control(
+        &self,
+        command: Pid,
+        mut control: &File,
+        is_persistent: bool,
+    ) -> Option<Signal> {
         // The data on the stream of a persistent command is for the command, so only its end is of interest.
         let interest = if is_persistent {
             PollFlags::empty()
@@ -262,18 +275,25 @@ impl Supervisor {
             let _ = poll(&mut watched, Some(&timespec(POLL_INTERVAL)));
             let [has_signal, has_message] = watched.map(|it| !it.revents().is_empty());
             if self.has_ended(command, has_signal) {
-                return;
+                return None;
+            }
+            if let Some(signal) = prompt::stop_of_command(command) {
+                return Some(signal);
             }
             if !has_message {
+                if !has_signal && let Some(signal) = prompt::stop_of_descendant() {
+                    return Some(signal);
+                }
                 continue;
             }
             if is_persistent {
-                return self.wait_for_exit(command);
+                self.wait_for_exit(command);
+                return None;
             }
 
             let mut message = [0];
             if control.read_exact(&mut message).is_err() || message != *TERMINATE {
-                return;
+                return None;
             }
             // The command may have ended just now.
             let _ = kill_process_group(command, Signal::TERM);

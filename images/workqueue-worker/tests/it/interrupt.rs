@@ -1,11 +1,11 @@
-//! Ctrl-C in the commands that a user waits for.
+//! The terminal of the commands that a user waits for: Ctrl-C, and prompts.
 
 use std::fs::{self, File};
 
 use rustix::process::{Pid, Signal, kill_process};
-use testing::wait;
+use testing::{child, needs, wait};
 
-use crate::harness::{Dir, program};
+use crate::harness::{Dir, assert_says, program, summary};
 
 #[test]
 fn ctrl_c_names_the_running_file_and_a_second_one_stops_it() {
@@ -34,4 +34,22 @@ fn ctrl_c_names_the_running_file_and_a_second_one_stops_it() {
         assert_eq!(child.wait().unwrap().code(), Some(3));
         assert!(!dir.path("finished").exists());
     }
+}
+
+#[test]
+fn a_command_that_prompts_fails_and_the_others_keep_the_terminal() {
+    needs::program("setsid");
+    let dir = Dir::new();
+    dir.write("in/prints", "echo hello > /dev/tty");
+    dir.write("in/reads", "read password < /dev/tty");
+    dir.write("in/hides-input", "stty -echo < /dev/tty");
+    dir.write("in/wrapped", "exec timeout 600 cat /dev/tty");
+    let terminal = nix::pty::openpty(None, None).unwrap();
+    let each = dir.each(&["--max-attempts", "1"], &["sh", "{in}"]);
+    let mut call = child::through(&["setsid", "--ctty", "--wait"], &each);
+
+    let output = call.stdin(terminal.slave).output().unwrap();
+    let expected = "done=1 dead=3 cancelled=0 left=0".to_owned();
+    assert_eq!(summary(&output), (expected, Some(1)), "{output:?}");
+    assert_says(&output, "tried to prompt on the terminal");
 }
