@@ -9,6 +9,7 @@ use serde_json::json;
 pub struct Problem {
     status: StatusCode,
     detail: String,
+    code: Option<&'static str>,
     headers: Box<HeaderMap>,
 }
 
@@ -25,6 +26,7 @@ impl Problem {
         Self {
             status,
             detail: detail.into(),
+            code: None,
             headers: Box::default(),
         }
     }
@@ -71,6 +73,13 @@ impl Problem {
         &self.detail
     }
 
+    /// Adds the member `code`, by which programs recognise the error.
+    #[must_use]
+    pub fn code(mut self, code: &'static str) -> Self {
+        self.code = Some(code);
+        self
+    }
+
     /// Adds a header to the response.
     pub fn header(mut self, name: HeaderName, value: &'static str) -> Self {
         self.headers.insert(name, HeaderValue::from_static(value));
@@ -107,6 +116,7 @@ impl Problem {
         Self {
             status,
             detail: detail.to_owned(),
+            code: None,
             headers,
         }
         .into_response()
@@ -122,12 +132,15 @@ impl From<tokio::task::JoinError> for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let body = json!({
+        let mut body = json!({
             "type": "about:blank",
             "title": self.status.canonical_reason().unwrap_or("Error"),
             "status": self.status.as_u16(),
             "detail": self.detail,
         });
+        if let Some(code) = self.code {
+            body["code"] = code.into();
+        }
         let kind = [(header::CONTENT_TYPE, "application/problem+json")];
         let detail = axum::Extension(Detail(self.detail));
         (self.status, *self.headers, kind, detail, body.to_string()).into_response()

@@ -39,8 +39,7 @@ use self::link::Link;
 use self::policy::Policy;
 use crate::client::Client;
 use crate::config::{Args, ClientCommand, ItemArgs, StageArgs, SubmitArgs};
-use crate::protocol::refusal::RefusalKind;
-use crate::protocol::reply::{Unavailable, unless_refused};
+use crate::protocol::reply::{Outage, Unavailable, unless_refused};
 use crate::server::notify::NotifyProxy;
 use crate::worker::attempt::Finished;
 use crate::{IMAGE, print};
@@ -424,5 +423,5 @@ impl QueueCommand {
 fn is_outage(error: &anyhow::Error) -> bool {
     error
         .downcast_ref::<Unavailable>()
-        .is_some_and(|it| RefusalKind::of(&it.0) != RefusalKind::RejectedStoreKey)
+        .is_some_and(|it| it.outage == Outage::Transient)
 }

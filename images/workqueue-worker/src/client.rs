@@ -179,7 +179,7 @@ impl Client {
 
     /// Adds the URL of the queue to an error of [`Client::call`].
     pub(crate) fn unavailable(&self, error: &Error) -> Unavailable {
-        Unavailable(failover::describe(&self.routes.current(), error))
+        Unavailable::new(failover::describe(&self.routes.current(), error))
     }
 
     /// Sends a request once. The error says whether the queue may have received it.

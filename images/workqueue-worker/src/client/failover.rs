@@ -53,7 +53,7 @@ impl Client {
                 break;
             }
         }
-        Err(Unavailable(errors.join("; ")))
+        Err(Unavailable::new(errors.join("; ")))
     }
 
     /// Sends a request that is cheap and may be carried out twice. While its response is late, it is also sent over new
@@ -104,7 +104,7 @@ impl Client {
 
         errors.sort();
         errors.dedup();
-        Err(Unavailable(errors.join("; ")))
+        Err(Unavailable::new(errors.join("; ")))
     }
 
     /// Waits for a request or a transfer over a route. Fails if the process at its address hangs.

@@ -16,7 +16,8 @@ use super::limits::TIMEOUT;
 use super::routes::Route;
 use super::{Client, failover};
 use crate::protocol::blobs::{BlobExists, BlobKeys, MissingBlob};
-use crate::protocol::reply::Unavailable;
+use crate::protocol::refusal::are_credentials_rejected;
+use crate::protocol::reply::{Outage, Unavailable};
 use crate::storage::blobs::{chunks, with_retries};
 
 /// How much of an error response is read.
@@ -142,7 +143,7 @@ impl Client {
     ) -> Result<()> {
         let result = match self.unless_hanging(route, transfer).await {
             Ok(result) => result,
-            Err(error) => Err(Unavailable(failover::describe(route, &error)).into()),
+            Err(error) => Err(Unavailable::new(failover::describe(route, &error)).into()),
         };
         if result.as_ref().is_err_and(anyhow::Error::is::<Unavailable>) {
             self.leave(route);
@@ -166,13 +167,17 @@ async fn ensure_success(response: reqwest::Result<Response>) -> Result<Response>
     );
     // The token was accepted for the request that has led here, so it is being replaced.
     match status.is_server_error() || status == StatusCode::UNAUTHORIZED {
-        true => Err(Unavailable(reason).into()),
+        true if are_credentials_rejected(&body) => {
+            let outage = Outage::RejectedCredentials;
+            Err(Unavailable { reason, outage }.into())
+        }
+        true => Err(Unavailable::new(reason).into()),
         false => bail!("the queue refused to store or return a file: {reason}"),
     }
 }
 
 fn connection_error(error: reqwest::Error) -> Unavailable {
-    Unavailable(Error::from(error).to_string())
+    Unavailable::new(Error::from(error).to_string())
 }
 
 /// Whether the kernel has closed a connection, because the other side took no data for a long time.

@@ -1,11 +1,14 @@
 //! Why the queue has refused a request.
 //!
-//! Early releases have no error code for what they do not support. They name it only in texts that cannot change any
-//! more. This module alone reads those texts.
+//! Older binaries have no error codes. They name a reason only in texts that cannot change any more. This module alone
+//! reads those texts.
 
 use reqwest::StatusCode;
 
-pub(crate) const REJECTED_STORE_KEY: &str = "the queue's blob store rejects its credentials";
+/// The `code` of a response if the blob store rejects the queue's credentials.
+pub(crate) const REJECTED_CREDENTIALS_CODE: &str = "store_credentials_rejected";
+/// The sentence for the same error. Older clients search for it.
+pub(crate) const REJECTED_CREDENTIALS: &str = "the queue's blob store rejects its credentials";
 
 /// The queue's response to a request that it does not accept.
 #[derive(Debug, thiserror::Error)]
@@ -24,8 +27,6 @@ pub(crate) enum RefusalKind {
     UnknownUsage,
     /// The queue has the endpoint, but not with this HTTP method.
     UnknownMethod,
-    /// Workers wait for a valid key, but a command that ends by itself fails.
-    RejectedStoreKey,
     Other,
 }
 
@@ -45,12 +46,19 @@ impl RefusalKind {
             Self::UnknownRemember
         } else if message.contains("`usage`") {
             Self::UnknownUsage
-        } else if message.contains(REJECTED_STORE_KEY) {
-            Self::RejectedStoreKey
         } else if message == StatusCode::METHOD_NOT_ALLOWED.as_str() {
             Self::UnknownMethod
         } else {
             Self::Other
         }
+    }
+}
+
+/// Whether the body of an error response says that the blob store rejects the queue's credentials.
+pub(crate) fn are_credentials_rejected(body: &[u8]) -> bool {
+    let problem: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+    match (problem["code"].as_str(), problem["detail"].as_str()) {
+        (Some(code), _) => code == REJECTED_CREDENTIALS_CODE,
+        (None, detail) => detail.is_some_and(|it| it.contains(REJECTED_CREDENTIALS)),
     }
 }

@@ -40,14 +40,36 @@ pub(crate) enum AskError {
 
 /// Error: the queue does not respond, or cannot write its data.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{UNAVAILABLE}{0}")]
-pub(crate) struct Unavailable(pub String);
+#[error("{UNAVAILABLE}{reason}")]
+pub(crate) struct Unavailable {
+    pub(crate) reason: String,
+    pub(crate) outage: Outage,
+}
+
+/// The kinds of outages that callers tell apart.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Outage {
+    Transient,
+    /// Workers wait for valid credentials of the blob store, but a command that ends by itself fails.
+    RejectedCredentials,
+}
 
 /// Gives a reply the type that belongs to its request.
 pub(crate) fn typed<A: Ask>(reply: Reply) -> ReplyTo<A> {
     match reply {
         Reply::Refused(reason) => Err(AskError::Refused(reason.into())),
         reply => A::Reply::from_reply(reply).ok_or(AskError::Unexpected),
+    }
+}
+
+// === impl Unavailable ===
+
+impl Unavailable {
+    pub(crate) fn new(reason: String) -> Self {
+        Self {
+            reason,
+            outage: Outage::Transient,
+        }
     }
 }
 
@@ -121,6 +143,6 @@ pub(crate) fn unless_refused<T>(reply: Result<T, AskError>) -> Result<Option<T>,
 
 impl Unavailable {
     pub(crate) fn ending() -> Self {
-        Self("its process is shutting down".to_owned())
+        Self::new("its process is shutting down".to_owned())
     }
 }

@@ -37,7 +37,8 @@ use crate::inputs::deps::DepsError;
 use crate::protocol::blobs::{BlobExists, BlobKeys, call_of};
 use crate::protocol::calls::{CALLS, Call, INCLUDE_HEADER, QUEUE_HEADER, Received, SUBMITTED};
 use crate::protocol::outcome::RunOutcome;
-use crate::protocol::reply::Unavailable;
+use crate::protocol::refusal::REJECTED_CREDENTIALS_CODE;
+use crate::protocol::reply::{Outage, Unavailable};
 use crate::protocol::tokens::{Scope, Tokens};
 use crate::server::broker::{Broker, WorkerList, release};
 use crate::storage::blobs::{Blobs, Inherited, OriginalInUse};
@@ -379,10 +380,11 @@ fn failed(error: &impl ToString) -> Problem {
 /// such as missing permissions, must have another status.
 fn blob_problem(error: &anyhow::Error) -> Problem {
     let detail = redact_text(&format!("{error:#}"));
-    if error.is::<Unavailable>() {
-        return Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail);
+    match error.downcast_ref::<Unavailable>().map(|it| it.outage) {
+        Some(Outage::Transient) => failed(&detail),
+        Some(Outage::RejectedCredentials) => failed(&detail).code(REJECTED_CREDENTIALS_CODE),
+        None => Problem::unprocessable(detail),
     }
-    Problem::unprocessable(detail)
 }
 
 /// Serves all paths.

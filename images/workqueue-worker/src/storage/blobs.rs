@@ -158,7 +158,7 @@ impl Blobs {
     /// Fails if the process that serves the queue has another store. Another process may be able to respond.
     fn ensure_same_store(&self) -> Result<()> {
         match self.differences.lock().blobs.clone() {
-            Some(difference) => Err(Unavailable(difference).into()),
+            Some(difference) => Err(Unavailable::new(difference).into()),
             None => Ok(()),
         }
     }

@@ -310,11 +310,9 @@ fn a_rejected_key_makes_a_service_wait_and_a_command_fail() {
         (403, "SignatureDoesNotMatch"),
     ] {
         *refusal.lock() = Some(response);
-        assert_eq!(
-            http::get(storing.at, "/v1/blobs/1.1/a").unwrap().status,
-            503,
-            "{response:?}"
-        );
+        let problem = http::get(storing.at, "/v1/blobs/1.1/a").unwrap();
+        assert_eq!(problem.status, 503, "{response:?}");
+        assert_eq!(problem.json()["code"], "store_credentials_rejected");
     }
 
     storing.dir.write("large", &"x".repeat(SMALL_BLOB));

@@ -59,12 +59,12 @@ impl Broker {
 }
 
 fn unreachable(owner: &Client, error: &Error) -> Unavailable {
-    let Unavailable(reason) = owner.unavailable(error);
+    let reason = owner.unavailable(error).reason;
     let remedy = match error {
         Error::NotSent(_) => WRONG_ADDRESS,
         Error::Lost(_) => "",
     };
-    Unavailable(format!(
+    Unavailable::new(format!(
         "forwarding the request to the queue's owner failed: {reason}{remedy}"
     ))
 }

@@ -496,7 +496,7 @@ impl QueueThread {
 fn refuse(responses: impl IntoIterator<Item = ReplySender>, reason: &str) {
     for response in responses {
         // The caller may have gone.
-        let _ = response.send(Err(Unavailable(reason.to_owned())));
+        let _ = response.send(Err(Unavailable::new(reason.to_owned())));
     }
 }
 

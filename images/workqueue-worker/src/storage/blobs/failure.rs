@@ -10,8 +10,8 @@ use anyhow::Error;
 use management::outcomes::{Outcomes, Setback};
 use object_storage::{Problem, ProblemKind};
 
-use crate::protocol::refusal::REJECTED_STORE_KEY;
-use crate::protocol::reply::Unavailable;
+use crate::protocol::refusal::REJECTED_CREDENTIALS;
+use crate::protocol::reply::{Outage, Unavailable};
 
 /// Errors with which a directory refuses a file because of its name, its size or its permissions.
 const NAME_ERRORS: [io::ErrorKind; 6] = [
@@ -49,11 +49,14 @@ pub(super) fn explained(error: Error) -> Error {
     };
     let Problem { kind, reason, .. } = Problem::new(of_store);
     if Problem::is_unauthenticated(of_store) {
-        return error.context(Unavailable(format!("{REJECTED_STORE_KEY}: {reason}")));
+        return error.context(Unavailable {
+            reason: format!("{REJECTED_CREDENTIALS}: {reason}"),
+            outage: Outage::RejectedCredentials,
+        });
     }
     let is_transient = matches!(kind, ProblemKind::Silent | ProblemKind::Unavailable);
     match is_transient && !is_about_name(of_store) {
-        true => error.context(Unavailable(format!(
+        true => error.context(Unavailable::new(format!(
             "the queue's blob store does not respond: {reason}"
         ))),
         false => error.context(format!(

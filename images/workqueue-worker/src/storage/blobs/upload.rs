@@ -161,7 +161,7 @@ impl<S: Stream<Item = Result<Bytes, E>> + Unpin, E: Into<anyhow::Error>> Parts<S
             }
         }
         let reason = "the file has stopped arriving; repeat the upload";
-        Err(Unavailable(reason.to_owned()))
+        Err(Unavailable::new(reason.to_owned()))
     }
 }
 
