@@ -4,8 +4,8 @@ use std::convert::Infallible;
 
 use anyhow::{Context, Result};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use queue::Content;
 use queue::name::hash;
+use queue::{Content, ItemId};
 use reqwest::Body;
 use tokio::time::sleep;
 
@@ -22,6 +22,14 @@ const NAME_BYTES_MAX: usize = 128;
 
 /// An input, and the key of its blob.
 pub(super) type StoredInput<'a> = (&'a Input, &'a str);
+
+/// Error: the content of one input did not reach the queue.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(super) struct UploadFailed {
+    pub(super) input: ItemId,
+    message: String,
+}
 
 impl Submitter {
     /// The contents of inputs as the queue gets them. `unique_name` is a name that no other call has.
@@ -147,13 +155,17 @@ impl Submitter {
     }
 }
 
-fn describe_failure(input: &Input) -> String {
-    match &input.origin {
+fn describe_failure(input: &Input) -> UploadFailed {
+    let message = match &input.origin {
         Origin::File(path, _) => format!("uploading {} to the queue failed", path.display()),
         Origin::Object(bucket, object) => {
             let url = bucket.url_of(&object.location);
             format!("reading the bucket object {url} or storing it in the queue failed")
         }
         Origin::Row(_) => format!("uploading the row {} to the queue failed", input.name),
+    };
+    UploadFailed {
+        input: input.id.clone(),
+        message,
     }
 }

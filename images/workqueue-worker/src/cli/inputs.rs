@@ -125,6 +125,14 @@ impl Input {
         })
     }
 
+    /// `None` for objects and rows.
+    pub(super) fn path(&self) -> Option<&Path> {
+        match &self.origin {
+            Origin::File(path, _) => Some(path),
+            Origin::Object(..) | Origin::Row(_) => None,
+        }
+    }
+
     /// The path, URL or line by which the user finds this input.
     pub(super) fn place(&self) -> String {
         match &self.origin {
@@ -166,10 +174,7 @@ impl Inputs {
 
     /// The local files that the call reads.
     pub(super) fn paths(&self) -> impl Iterator<Item = &Path> {
-        let files = self.files.iter().filter_map(|input| match &input.origin {
-            Origin::File(path, _) => Some(&**path),
-            _ => None,
-        });
+        let files = self.files.iter().filter_map(Input::path);
         files.chain(self.tables.iter().map(PathBuf::as_path))
     }
 

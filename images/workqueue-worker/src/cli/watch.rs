@@ -12,13 +12,15 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use queue::id::ID_BYTES_MAX;
 use queue::pipeline::Pipeline;
 use queue::{IDS_MAX, StageName, ask};
 use tokio::time::sleep;
 
 use self::files::{Progress, SubmittedItem, WatchedFiles};
 use super::Submitter;
-use super::inputs::{Input, Inputs, Origin};
+use super::content::UploadFailed;
+use super::inputs::{Input, Inputs};
 use super::sources::add_flag_meta;
 use super::submit::SendOptions;
 use crate::inputs::walk::{FileFilter, Walk, walk_apart};
@@ -30,6 +32,9 @@ use crate::rerun::output_directories;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval doubles up to this time while submissions fail, because each try may upload files.
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(8);
+/// A file that has failed waits this many times as long as its upload took, so that it hardly delays the others.
+const RETRY_PAUSE_FACTOR: u32 = 4;
+const RETRY_PAUSE_MAX: Duration = Duration::from_mins(10);
 /// Interval between the queries for submitted files. Each query has up to [`IDS_MAX`] of them.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -155,38 +160,82 @@ impl Watcher<'_> {
             return Ok(());
         }
 
-        let possible_outputs: Vec<PathBuf> = inputs
+        let mut left_out: BTreeSet<PathBuf> = inputs
             .possible_outputs
             .iter()
             .map(|file| file.path.clone())
             .collect();
         submitter.exclude_outputs(&mut inputs).await?;
         add_flag_meta(&submitter.args, &mut inputs.files)?;
-        if !inputs.files.is_empty() {
-            submitter
-                .submit_and_remember(&mut inputs.files, options)
-                .await?;
+        for input in inputs.files.extract_if(.., |it| it.id.len() > ID_BYTES_MAX) {
+            explain(&format!(
+                "left out: {} has too long a path below the watched directory; shorten it",
+                input.place()
+            ));
+            left_out.extend(input.path().map(PathBuf::from));
         }
-
-        for path in &possible_outputs {
+        for path in inputs.paths() {
+            left_out.remove(path);
+        }
+        for path in &left_out {
             self.files.set(path, Progress::LeftOut(Instant::now()));
         }
         // A file that was removed meanwhile, or may not be read, is looked at again.
         for unreadable in &inputs.skipped {
             self.files.set(&unreadable.path, Progress::Pending);
         }
-        for Input { origin, id, .. } in inputs.files {
-            if let Origin::File(path, _) = origin {
-                self.files.set(
-                    &path,
-                    Progress::Submitted(SubmittedItem {
-                        id,
-                        has_failed: false,
-                    }),
-                );
+
+        let has_failed = |input: &Input| input.path().is_some_and(|it| self.files.has_failed(it));
+        let (retries, others): (Vec<_>, Vec<_>) = inputs.files.into_iter().partition(has_failed);
+        if !others.is_empty() {
+            self.submit_together(others, options).await?;
+        }
+        for input in retries {
+            if !self.submit_together(vec![input], options).await? {
+                break;
             }
         }
         Ok(())
+    }
+
+    /// Makes one submission. Returns `false` if one file has failed it. The next scan submits the others without that
+    /// file.
+    async fn submit_together(
+        &mut self,
+        mut inputs: Vec<Input>,
+        options: SendOptions,
+    ) -> Result<bool> {
+        let started_at = Instant::now();
+        if let Err(error) = self
+            .submitter
+            .submit_and_remember(&mut inputs, options)
+            .await
+        {
+            let failed = error.downcast_ref::<UploadFailed>().map(|it| &it.input);
+            let input = inputs.iter().find(|input| Some(&input.id) == failed);
+            let Some(path) = input.and_then(Input::path) else {
+                return Err(error);
+            };
+            let pause = (RETRY_PAUSE_FACTOR * started_at.elapsed())
+                .clamp(RETRY_INTERVAL_MAX, RETRY_PAUSE_MAX);
+            self.files
+                .set(path, Progress::Failed(Instant::now() + pause));
+            explain(&format!(
+                "{error:#}; trying again later, and going on with the other files"
+            ));
+            return Ok(false);
+        }
+
+        for input in &inputs {
+            if let Some(path) = input.path() {
+                let item = SubmittedItem {
+                    id: input.id.clone(),
+                    has_failed: false,
+                };
+                self.files.set(path, Progress::Submitted(item));
+            }
+        }
+        Ok(true)
     }
 
     /// Asks for some of the submitted files, and makes those pending whose item or blob the queue has lost.

@@ -138,3 +138,29 @@ fn a_watcher_warns_only_of_reports_that_each_file_would_replace() {
     });
     assert!(!watcher.log().concat().contains("stage batch"));
 }
+
+#[test]
+fn a_file_that_cannot_be_submitted_is_named_and_blocks_no_other() {
+    let served = Served::new(PIPELINE);
+    let _queue = served.start("run", "queue", &[]);
+    let long_path = format!("in/{}too-long", format!("{}/", "d".repeat(200)).repeat(6));
+    for path in ["in/a", "in/refused", "in/z", &long_path] {
+        served.dir.write(path, &"x".repeat(40_000));
+    }
+    let queue_address = served.at;
+    let proxy = Server::streaming(move |request, client| {
+        if request.method == "PUT" && request.path.ends_with("/refused") {
+            return testing::server::respond(client, 422, "", "no room");
+        }
+        request.forward(queue_address, client)?;
+        client.shutdown(Shutdown::Both)
+    });
+
+    let watcher = watch(&served, &format!("http://{}", proxy.address));
+    wait::until("the other files have their outputs", || {
+        served.dir.files("out").into_keys().eq(["a", "z"])
+    });
+    let log = watcher.log().concat();
+    assert!(log.contains("uploading in/refused"), "{log}");
+    assert!(log.contains("too-long has too long a path"), "{log}");
+}

@@ -16,7 +16,7 @@ pub use self::text::{Digest, ItemId, RunName, Series, StageName, Variant, Worker
 use crate::name::hash;
 
 /// Longest id of a submitted item in bytes.
-pub(crate) const ID_BYTES_MAX: usize = 1024;
+pub const ID_BYTES_MAX: usize = 1024;
 /// A longer id is replaced by its hash in the ids of its followers, so that ids do not grow with each stage.
 const ID_BYTES_KEPT: usize = 256;
 const HASH_DIGITS: usize = 16;

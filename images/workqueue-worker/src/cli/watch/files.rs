@@ -33,7 +33,9 @@ struct WatchedFile {
 pub(super) enum Progress {
     /// The file is submitted as soon as it is complete.
     Pending,
-    /// The file is in a `publish` directory, and was left out at this time.
+    /// The upload has failed. The file is tried again at this time, apart from the others.
+    Failed(Instant),
+    /// The file was left out at this time, because it is in a `publish` directory or its path is too long.
     LeftOut(Instant),
     /// The queue has had this item at the last check.
     Submitted(SubmittedItem),
@@ -84,6 +86,11 @@ impl WatchedFiles {
         }
     }
 
+    pub(super) fn has_failed(&self, path: &Path) -> bool {
+        let file = self.files.get(path);
+        file.is_some_and(|it| matches!(it.progress, Progress::Failed(_)))
+    }
+
     /// Returns up to `count` submitted files. Repeated calls go through all of them in turn.
     pub(super) fn next_submitted(&mut self, count: usize) -> Vec<(PathBuf, SubmittedItem)> {
         let cursor = std::mem::take(&mut self.cursor);
@@ -108,6 +115,7 @@ impl WatchedFile {
     fn is_due(&self) -> bool {
         match self.progress {
             Progress::Pending => self.unchanged_since.elapsed() >= UNCHANGED_MIN,
+            Progress::Failed(retry_at) => Instant::now() >= retry_at,
             Progress::LeftOut(at) => at.elapsed() >= OUTPUT_CHECK_INTERVAL,
             Progress::Submitted(_) => false,
         }
