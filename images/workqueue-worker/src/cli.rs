@@ -7,15 +7,16 @@ mod gaps;
 mod gc;
 mod inputs;
 mod link;
+mod lookup;
 pub(crate) mod make;
 mod policy;
 mod restart;
 pub(crate) mod scale;
+mod send;
 mod sources;
 mod submit;
 mod transfer;
 mod unrecorded;
-mod versions;
 mod wait;
 mod watch;
 

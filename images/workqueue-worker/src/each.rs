@@ -20,10 +20,11 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use parking_lot::Mutex;
+use queue::call::{Abilities, Call, CallRequest, FrontEnd, QueueSetup, Repeat};
 use queue::name::{decoded_path, encoded_path, hash};
 use queue::notify::{Event, Target};
 use queue::pipeline::{Pipeline, Retry, Run, Stage};
-use queue::{Content, File, Item, Outcome, State};
+use queue::{Content, File, Item, Outcome, RunName, Series};
 
 use self::joblog::JobLog;
 pub(crate) use self::own_edits::OwnEdits;
@@ -176,6 +177,28 @@ impl Each {
             ..Stage::default()
         };
         Pipeline::new(STAGE, vec![stage])
+    }
+
+    /// The call as the queue's rules see it.
+    pub(crate) fn call(&self) -> Call {
+        let request = CallRequest {
+            front_end: FrontEnd::Each,
+            chosen_name: None,
+            unique_name: RunName::default(),
+            series: Series::default(),
+            repeat: if self.again {
+                Repeat::Again
+            } else {
+                Repeat::Nothing
+            },
+            prunes: self.prunes,
+        };
+        let queue = QueueSetup {
+            abilities: Abilities::Files,
+            pipeline: self.pipeline(),
+            has_rejected_edit: false,
+        };
+        Call { request, queue }
     }
 
     /// Whether files may be missing because a part of the input cannot be read.
@@ -350,22 +373,16 @@ impl Each {
         }
     }
 
-    /// Whether the item of an earlier call needs its command again.
-    pub(crate) fn needs_rerun(
+    /// Whether an output of a finished item is missing: one that its command names, or one that it has published.
+    pub(crate) fn lacks_output(
         &self,
         planned: &Planned,
         item: &Item,
         check: &mut OutputCheck,
     ) -> bool {
-        let lacks_named_output = || {
-            let written = self.paths_of(&item.outputs);
-            !self
-                .named_outputs(&self.item(planned))
-                .missing(&written)
-                .is_empty()
-        };
-        (item.state == State::Done && (self.again || lacks_named_output()))
-            || check.examine(item, Some(Path::new(""))).is_some()
+        let named = self.named_outputs(&self.item(planned));
+        let written = self.paths_of(&item.outputs);
+        !named.missing(&written).is_empty() || check.lacks_output(item, Path::new(""))
     }
 
     /// Where the outputs of an item are, also if the directory was moved since they were made.

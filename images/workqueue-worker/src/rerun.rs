@@ -1,7 +1,4 @@
-//! The checks that `run --each`, `submit` and `make` share: what runs again, and what may be overwritten or deleted.
-//!
-//! The queue itself recomputes results that are outdated or overwritten. These modules add what only the caller can
-//! see: the content of its inputs, and the files in the output directories.
+//! What all front ends use to take the steps of [`queue::call`]: requests, and the files in the output directories.
 
 pub(crate) mod named;
 pub(crate) mod obsolete;
@@ -12,6 +9,7 @@ pub(crate) mod requests;
 use std::path::PathBuf;
 
 use anyhow::Result;
+use queue::call::CallResult;
 use queue::name::decoded_path;
 use queue::pipeline::{Pipeline, Stage};
 use queue::{Choice, IDS_MAX, Item, ItemId, State, ask};
@@ -21,11 +19,15 @@ use self::requests::{Queue, select, small_pages};
 /// Maximum number of files or items that a call names for one kind of problem.
 pub(crate) const NAMED_MAX: usize = 20;
 
-/// Why an item that has ended runs again.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Reason {
-    Failed,
-    OutputDeleted,
+/// Exit code of a call that was stopped with unfinished items.
+pub(crate) const LEFT: u8 = 3;
+
+pub(crate) fn exit_code(result: CallResult) -> u8 {
+    match result {
+        CallResult::Success => 0,
+        CallResult::Failure => 1,
+        CallResult::Unfinished => LEFT,
+    }
 }
 
 /// The directory in which a stage publishes its outputs.

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use management::{Listener, Loaded};
 use parking_lot::Mutex;
-use queue::{Choice, Item, ItemId, StageStatus, State, Submission, ask};
+use queue::call::{self, Call, Conclusion, Facts, Plan, Restart, Step, decide};
+use queue::{Choice, Item, ItemId, Receipt, StageStatus, State, Submission, ask};
 use queue_store::QueueStore;
 use timestamps::WallMs;
 
 use super::foreground::{
-    Ending, Job, LEFT, Next, POLL_INTERVAL, Session, UNFINISHED, is_default, misconfigured,
-    running_items,
+    Ending, Job, Next, POLL_INTERVAL, Session, UNFINISHED, is_default, misconfigured, running_items,
 };
 use super::state_copy::StateCopy;
 use super::web_ui::RunWebUi;
@@ -49,8 +49,6 @@ const BUSY_PAUSE: Duration = Duration::from_millis(20);
 /// are processed as they are, as soon as all other files have ended.
 const GROWING_MAX: Duration = Duration::from_secs(5);
 
-const DEAD: u8 = 1;
-
 /// The numbers of files of this call.
 #[derive(Default)]
 struct Files {
@@ -65,6 +63,7 @@ struct Files {
 /// Hands the files of a directory to the queue.
 struct EachJob {
     each: Arc<Each>,
+    call: Call,
     session: Session,
     page: Option<RunWebUi>,
     /// The files that were found, until they are submitted.
@@ -150,6 +149,7 @@ pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
         notify_proxy: loaded.args.notify_proxy.clone(),
         is_restart: runtime.block_on(was_killed(&each, broker, opened_at))?,
         check: Mutex::new(OutputCheck::below(&each.output)),
+        call: each.call(),
         each,
         session: session.clone(),
         page,
@@ -180,8 +180,11 @@ fn preview_prune(
     } = &open(loaded, each, &copy.path)?;
     let since = command_since(each, &copy.path, broker)?;
     compare_with_known(each, &mut planned, broker)?;
+    let call = each.call();
     for files in planned.chunks(CHUNK) {
-        broker.ask_blocking(submission(each, files))?;
+        if let Step::Submit(plan) = decide(&call, &facts_of(files))? {
+            send(each, &plan, files, broker)?;
+        }
     }
     runtime
         .block_on(obsolete_outputs(
@@ -195,11 +198,30 @@ fn preview_prune(
     Ok(())
 }
 
-fn submission(each: &Each, planned: &[Planned]) -> ask::Submit {
-    ask::Submit(Submission {
-        items: planned.iter().map(|it| each.submitted(it)).collect(),
-        ..Submission::default()
-    })
+/// The facts before these files are submitted.
+fn facts_of(planned: &[Planned]) -> Facts {
+    Facts {
+        inputs: planned.len(),
+        ..Facts::default()
+    }
+}
+
+fn send(each: &Each, plan: &Plan, planned: &[Planned], broker: &Broker) -> Result<Receipt> {
+    let mut receipt = Receipt::default();
+    for batch in &plan.batches {
+        let inputs = batch.inputs.iter().map(|at| &planned[*at]);
+        let submission = Submission {
+            run: batch.submission.clone(),
+            more: batch.stays_open,
+            items: inputs.map(|it| each.submitted(it, batch)).collect(),
+        };
+        let reply = broker.ask_blocking(ask::Submit(submission));
+        if let Err(refusal @ AskError::Refused(_)) = &reply {
+            bail!("`run --each` cannot process its input files: {refusal}");
+        }
+        receipt.new += reply?.new;
+    }
+    Ok(receipt)
 }
 
 fn open(loaded: &Loaded<Args>, each: &Each, state: &Path) -> Result<Session> {
@@ -296,7 +318,8 @@ impl Job for EachJob {
         self.each.display.finish();
         let check = std::mem::take(&mut *self.check.lock());
         check.report(broker, Some(&self.state)).await?;
-        obsolete.settle(self.each.prunes)?;
+        let outcome = tally(broker, &self.files.lock())?;
+        obsolete.settle(self.conclude(&outcome)?.pruning)?;
         Ok(0)
     }
 
@@ -318,13 +341,7 @@ impl Job for EachJob {
         let outcome = tally(&self.session.broker, &self.files.lock())?;
         self.each.print_summary();
         print::result(&outcome)?;
-        if outcome.left > 0 {
-            return Ok(LEFT);
-        }
-        if outcome.dead + outcome.cancelled > 0 || self.each.has_unreadable() {
-            return Ok(DEAD);
-        }
-        Ok(0)
+        Ok(rerun::exit_code(self.conclude(&outcome)?.result))
     }
 }
 
@@ -401,28 +418,50 @@ impl EachJob {
         Ok(growing)
     }
 
-    /// Submits files. Those of earlier calls are retried if they were dead-lettered, or if outputs are missing.
+    /// Takes the steps for these files, up to the wait.
     fn submit(&self, planned: &[Planned]) -> Result<()> {
+        let mut facts = facts_of(planned);
+        loop {
+            match decide(&self.call, &facts)? {
+                Step::Submit(plan) => {
+                    facts.receipt = Some(send(&self.each, &plan, planned, &self.session.broker)?);
+                    let mut files = self.files.lock();
+                    files.submitted += planned.len() as u64;
+                    files.waiting -= planned.len() as u64;
+                }
+                Step::Restart(restart) => {
+                    self.restart(&restart, planned)?;
+                    facts.has_restarted = true;
+                }
+                Step::Wait(_) => return Ok(()),
+                step => bail!("`run --each` cannot take the step {step:?}"),
+            }
+        }
+    }
+
+    fn conclude(&self, outcome: &RunOutcome) -> Result<Conclusion> {
+        let facts = Facts {
+            is_incomplete: self.each.has_unreadable(),
+            ending: Some(call::Ending {
+                dead: outcome.dead,
+                cancelled: outcome.cancelled,
+                left: outcome.left,
+                ..call::Ending::default()
+            }),
+            ..Facts::default()
+        };
+        match decide(&self.call, &facts)? {
+            Step::Finish(conclusion) => Ok(conclusion),
+            step => bail!("the call has ended, but has another step: {step:?}"),
+        }
+    }
+
+    /// Restarts the items that earlier calls have left without a usable result.
+    fn restart(&self, restart: &Restart, planned: &[Planned]) -> Result<()> {
         let each = &self.each;
         let broker = &self.session.broker;
-        let reply = broker.ask_blocking(submission(each, planned));
-        if let Err(refusal @ AskError::Refused(_)) = &reply {
-            bail!("`run --each` cannot process its input files: {refusal}");
-        }
-        let receipt = reply?;
-
-        let mut files = self.files.lock();
-        files.submitted += planned.len() as u64;
-        files.waiting -= planned.len() as u64;
-        drop(files);
-        if receipt.new == planned.len() as u64 {
-            return Ok(());
-        }
-
-        let by_id: BTreeMap<&ItemId, &Planned> = planned
-            .iter()
-            .map(|planned| (&planned.id, planned))
-            .collect();
+        let examined = restart.inputs.iter().map(|at| &planned[*at]);
+        let by_id: BTreeMap<&ItemId, &Planned> = examined.map(|it| (&it.id, it)).collect();
         let choice = Choice {
             ids: by_id.keys().copied().cloned().collect(),
             ..Choice::default()
@@ -434,9 +473,10 @@ impl EachJob {
             if is_fatal || each.has_run(item) {
                 return false;
             }
-            let planned = by_id.get(&item.id);
-            let needs_rerun = planned
-                .is_some_and(|planned| each.needs_rerun(planned, item, &mut self.check.lock()));
+            let needs_rerun = by_id.get(&item.id).is_some_and(|planned| {
+                let lacks_output = || each.lacks_output(planned, item, &mut self.check.lock());
+                restart.reason(item, lacks_output).is_some()
+            });
             if !needs_rerun && item.state == State::Done {
                 each.count_skipped(1);
             }

@@ -32,8 +32,6 @@ use crate::{IMAGE, protocol};
 
 /// `EX_USAGE` of all images.
 const MISCONFIGURED: u8 = 2;
-/// Exit code of a run that was interrupted.
-pub(super) const LEFT: u8 = 3;
 pub(super) const UNFINISHED: [State; 4] =
     [State::Held, State::Delayed, State::Ready, State::Leased];
 /// Longest time between two calls of [`Job::advance`].

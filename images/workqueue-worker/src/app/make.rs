@@ -17,12 +17,13 @@ use tokio::time::{sleep, timeout};
 
 use self::progress::Progress;
 use self::state::StateDir;
-use super::foreground::{Ending, Job, LEFT, Next, Session, misconfigured};
+use super::foreground::{Ending, Job, Next, Session, misconfigured};
 use crate::cli::make::{Make, MakeMode, Queued};
 use crate::config::{Args, Config, MakeArgs};
 use crate::display::Display;
 use crate::inputs::deps::Deps;
 use crate::print::{self, explain};
+use crate::rerun::LEFT;
 use crate::storage::blobs::Needed;
 use crate::worker::attempt::Finished;
 

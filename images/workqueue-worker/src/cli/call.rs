@@ -1,95 +1,70 @@
-//! The steps of one call of `submit` or `make`: send the inputs, restart what is missing, wait, and check the outputs.
+//! Takes the steps that [`decide`] chooses for a call of `submit`, its watcher or `make`.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf, absolute};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, bail};
+use queue::call::{
+    Abilities, Awaited, Call, CallRequest, Conclusion, Ending, Facts, FrontEnd, KnownSubmission,
+    QueueSetup, Repeat, Step, decide,
+};
 use queue::name::hash;
 use queue::pipeline::Pipeline;
-use queue::{ItemId, Known, RunName, ask};
+use queue::{ItemId, Known, Series, ask};
 
-use super::inputs::{Input, Inputs};
-use super::restart::{Restarted, Scope};
-use super::submit::SendOptions;
-use super::versions::{KnownFile, KnownRun, Versioning};
-use super::wait::Awaited;
-use super::{FINDING, Submitter, sources};
-use crate::inputs::walk::print_skipped;
-use crate::print::{count, explain};
+use super::Submitter;
+use super::inputs::{Input, Inputs, Origin};
+use super::policy::Policy;
+use super::restart::Restarted;
+use super::send::unique_name;
+use super::wait::AwaitedItems;
+use crate::frozen;
+use crate::inputs::rows::check_columns;
+use crate::print::explain;
 use crate::protocol::reply::unless_refused;
 use crate::rerun::obsolete::{Examined, Obsolete};
 
-/// A call whose inputs the queue has accepted.
-pub(super) struct Call {
-    run: RunName,
-    options: SendOptions,
-    /// What the queue knew about the inputs before this call.
-    pub(super) earlier: Vec<KnownRun>,
+/// A call, and what its steps have found so far.
+pub(super) struct CallState {
+    pub(super) call: Call,
+    facts: Facts,
     pub(super) restarted: Restarted,
-    pub(super) awaited: Awaited,
 }
 
-/// How a call has ended.
-#[derive(Default)]
-pub(super) struct Ending {
-    pub(super) code: u8,
-    pub(super) obsolete: Obsolete,
-    /// The warnings about missing results that were printed.
-    pub(super) gaps: Vec<String>,
+/// The steps that each front end takes in its own way.
+pub(super) enum Pause {
+    Wait(AwaitedItems),
+    Finish(Conclusion),
 }
 
-impl Submitter {
-    pub(super) async fn submit(&self) -> Result<u8> {
-        if self.args.watch {
-            return self.watch().await;
-        }
-        // This request makes the queue read its edited file, so it precedes the request for the pipeline.
-        let contact = unless_refused(self.queue.client.ask(ask::Known(Vec::new())).await);
-        let mut pipeline = None;
-        if contact.is_ok() {
-            pipeline = unless_refused(self.queue.ask_with_retries(&ask::Pipeline).await)?;
-        }
+// === impl CallState ===
 
-        let pipeline = pipeline.unwrap_or_default();
-        self.explain_prune(&pipeline);
-        let mut inputs = sources::find(&self.args, &pipeline, &[]).await?;
-        self.exclude_outputs(&mut inputs).await?;
-        sources::add_flag_meta(&self.args, &mut inputs.files)?;
-        print_skipped(&inputs.skipped);
-        ensure!(
-            !inputs.files.is_empty() || !inputs.is_incomplete(),
-            "nothing was submitted, because no file can be read"
-        );
-        // A queue that cannot be reached at first is an error. Later the command waits for its return.
-        contact?;
-
-        let call = self.begin(&mut inputs).await?;
-        if !self.args.again && self.args.from.is_none() {
-            explain_known(&call, &inputs.files);
-        }
-        if !call.restarted.reasons.is_empty() {
-            let items = count(call.restarted.reasons.len() as u64, "item");
-            explain(&format!(
-                "running {items} again, because published files were deleted"
-            ));
-        }
-        let ending = self.end(&call, &inputs, None).await?;
-        ending.obsolete.settle(self.args.prune)?;
-        Ok(ending.code)
+impl CallState {
+    /// What the queue knew about the inputs before this call.
+    pub(super) fn known_before(&self) -> &[KnownSubmission] {
+        self.facts.before.as_deref().unwrap_or_default()
     }
 
-    /// Queries what the queue supports, and warns if it does not use its configuration file as saved.
-    pub(super) async fn send_options(&self) -> Result<SendOptions> {
+    /// Frees the memory of that list, which has an entry for each input. Only for a call that is waiting.
+    pub(super) fn forget_known_before(&mut self) {
+        self.facts.before = None;
+    }
+}
+
+// === impl Submitter ===
+
+impl Submitter {
+    /// Queries what the queue runs and supports, and warns if it does not use its configuration file as saved.
+    pub(super) async fn queue_setup(&self) -> Result<QueueSetup> {
         let known = self.refresh_queue().await?;
         if let Some(edit) = &known.unused_edit {
             explain(&edit.message);
         }
-        Ok(SendOptions {
-            versioning: self.versioning(&known).await?,
-            tracks_outputs: known.tracks_outputs,
-            tracks_files: known.tracks_files,
-            is_edit_rejected: known.unused_edit.is_some_and(|edit| edit.rejected),
-            ..SendOptions::default()
+        let pipeline = unless_refused(self.queue.ask_with_retries(&ask::Pipeline).await)?;
+        Ok(QueueSetup {
+            abilities: Abilities::from(&known),
+            pipeline: pipeline.unwrap_or_default(),
+            has_rejected_edit: known.unused_edit.is_some_and(|edit| edit.rejected),
         })
     }
 
@@ -105,133 +80,196 @@ impl Submitter {
         }
     }
 
-    /// Gives the queue all work of this call.
-    pub(super) async fn begin(&self, inputs: &mut Inputs) -> Result<Call> {
-        let options = SendOptions {
-            stays_open: inputs.is_incomplete(),
-            ..self.send_options().await?
+    pub(super) fn new_call(&self, queue: QueueSetup, inputs: &Inputs) -> CallState {
+        let args = &self.args;
+        let front_end = match self.queue.policy {
+            Policy::Make => FrontEnd::Make,
+            Policy::Client if args.watch => FrontEnd::Watch,
+            Policy::Client if args.wait => FrontEnd::SubmitAndWait,
+            Policy::Client => FrontEnd::Submit,
         };
-        self.ensure_flags_apply(options).await?;
-        let files = &mut inputs.files;
-        if self.args.inputs.rows.has_format() {
-            self.ensure_columns(files).await?;
-        }
-        let (run, earlier) = self.submit_files(files, options).await?;
-
-        let mut call = Call {
-            run,
-            options,
-            earlier,
+        let repeat = match &args.from {
+            Some(stage) => Repeat::From(stage.clone()),
+            None if args.again => Repeat::Again,
+            None => Repeat::Nothing,
+        };
+        let request = CallRequest {
+            front_end,
+            chosen_name: args.run.clone(),
+            unique_name: unique_name().into(),
+            series: self.series(),
+            repeat,
+            prunes: args.prune,
+        };
+        CallState {
+            call: Call { request, queue },
+            facts: Facts {
+                inputs: inputs.files.len(),
+                is_incomplete: inputs.is_incomplete(),
+                ..Facts::default()
+            },
             restarted: Restarted::default(),
-            awaited: Awaited::default(),
-        };
-        if self.args.wait {
-            let known_runs = self.known_runs(files).await?;
-            call.awaited = awaited(&call, &known_runs, files);
-            if options.replaces() && !call.earlier.is_empty() {
-                let scope = Scope::new(files, &call.awaited.runs);
-                call.restarted = self.restart(&scope, &known_runs).await?;
-            }
         }
-        Ok(call)
     }
 
-    async fn ensure_flags_apply(&self, options: SendOptions) -> Result<()> {
-        let from = self.args.from.as_ref();
-        ensure!(
-            options.tracks_outputs || (from.is_none() && !self.args.prune),
-            "nothing was submitted, because the queue runs an earlier version without --from and --prune; upgrade the queue"
-        );
-        ensure!(
-            options.replaces() || !self.args.prune,
-            "nothing was submitted: --prune needs a stage with `publish` and `replace: true`"
-        );
-        if let Some(from) = from {
-            let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
-            let names: Vec<&str> = pipeline
-                .stages
-                .iter()
-                .map(|stage| stage.name.as_str())
-                .collect();
-            ensure!(
-                names.contains(&from.as_str()),
-                "invalid --from {from:?}: there is no such stage; choose from {}",
-                names.join(", ")
-            );
+    /// Hash of the arguments that choose the inputs, so that one call never prunes the `reduce` output of another job.
+    pub(super) fn series(&self) -> Series {
+        let inputs = &self.args.inputs;
+        let [include, exclude] = inputs.filter.texts();
+        let meta = inputs
+            .meta
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"));
+        let mut arguments: Vec<Vec<PathBuf>> = vec![
+            include.map(PathBuf::from).collect(),
+            exclude.map(PathBuf::from).collect(),
+            meta.map(PathBuf::from).collect(),
+            self.args
+                .run
+                .as_deref()
+                .into_iter()
+                .map(PathBuf::from)
+                .collect(),
+        ];
+        // The project of `make` may be moved.
+        let paths = self.args.paths.iter().flat_map(|path| {
+            if self.queue.policy.has_portable_ids() {
+                Ok(path.clone())
+            } else {
+                absolute(path)
+            }
+        });
+        arguments.push(paths.map(|path| path.components().collect()).collect());
+        let text = frozen::list(arguments.iter().map(|it| frozen::texts(it)));
+        Series::from_hash(hash(&text))
+    }
+
+    /// Takes steps until the queue has all work of the call.
+    pub(super) async fn advance(
+        &self,
+        state: &mut CallState,
+        inputs: &mut [Input],
+    ) -> Result<Pause> {
+        loop {
+            let CallState { call, facts, .. } = state;
+            match decide(call, facts)? {
+                Step::LookUp => {
+                    self.ensure_columns(&call.queue.pipeline, inputs)?;
+                    let mut known = self.compare_with_known(inputs).await?;
+                    self.restore_blobs(inputs, &mut known).await?;
+                    facts.before = Some(known);
+                }
+                Step::Repair(batches) => {
+                    for batch in &batches {
+                        self.send(batch, inputs).await?;
+                    }
+                    facts.note_repair();
+                }
+                Step::FindChangedInputs(submission) => {
+                    facts.changed_inputs = Some(self.changed_inputs(submission, inputs).await?);
+                }
+                Step::Submit(plan) => facts.receipt = Some(self.send_plan(&plan, inputs).await?),
+                Step::LookUpAgain => facts.after = Some(self.look_up(inputs).await?),
+                Step::Restart(restart) => {
+                    state.restarted = self.restart(&restart, inputs).await?;
+                    facts.has_restarted = true;
+                }
+                Step::CancelOthers(Awaited { submissions, .. }) => {
+                    self.cancel_others(&call.queue.pipeline, inputs, &submissions)
+                        .await?;
+                    facts.has_cancelled_others = true;
+                }
+                Step::Wait(awaited) => {
+                    // The wait may be long, and this list has an entry for each input.
+                    facts.after = None;
+                    return Ok(Pause::Wait(AwaitedItems::new(awaited, inputs)));
+                }
+                Step::Finish(conclusion) => return Ok(Pause::Finish(conclusion)),
+            }
+        }
+    }
+
+    /// Checks that rows have the columns that the commands of the first stages use.
+    fn ensure_columns(&self, pipeline: &Pipeline, inputs: &[Input]) -> Result<()> {
+        if !self.args.inputs.rows.has_format() {
+            return Ok(());
+        }
+        for stage in pipeline.entries().map(|index| &pipeline[index]) {
+            let Some(run) = &stage.run else { continue };
+            let words = [run.command.clone(), run.env.values().cloned().collect()].concat();
+            let rows = inputs.iter().filter_map(|input| match &input.origin {
+                Origin::Row(row) => Some((&**row, input.meta.clone())),
+                _ => None,
+            });
+            let warnings = check_columns(&words, rows)
+                .with_context(|| format!("nothing was submitted to stage {}", stage.name))?;
+            for warning in warnings {
+                explain(&warning);
+            }
         }
         Ok(())
     }
 
-    /// Waits for the items if the call asks for that, and reports the result. Digests are cached in `state`.
-    pub(super) async fn end(
+    /// Waits for the items, and returns the conclusion with the printed warnings about missing results.
+    pub(super) async fn wait_and_conclude(
         &self,
-        call: &Call,
+        state: &mut CallState,
+        awaited: &AwaitedItems,
         inputs: &Inputs,
-        state: Option<&Path>,
-    ) -> Result<Ending> {
-        let mut ending = Ending::default();
-        if self.args.wait {
-            ending = self.wait_and_check(call, inputs).await?;
-        }
-        if call.options.tracks_files {
-            call.restarted.check.report(&self.queue, state).await?;
-        }
-        if call.options.stays_open {
-            explain(&format!(
-                "submission {} is not complete, because some files cannot be read (see above); \
-                 the others are processed, but `reduce` stages wait. Correct this and repeat the \
-                 command, or leave these files out with --exclude",
-                call.run
-            ));
-            ending.code = FINDING;
-        }
-        Ok(ending)
-    }
-
-    async fn wait_and_check(&self, call: &Call, inputs: &Inputs) -> Result<Ending> {
-        let files = &inputs.files;
-        let options = call.options;
-        let mut ending = Ending {
-            code: self
-                .queue
-                .wait_for(&call.awaited, None, self.args.notify.as_ref())
-                .await?,
-            ..Ending::default()
-        };
+    ) -> Result<(Conclusion, Vec<String>)> {
+        let notify = self.args.notify.as_ref();
+        let tally = self.queue.wait_for(awaited, None, notify).await?;
+        let tally = tally.unwrap_or_default();
         let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
         if pipeline.has_deps() {
             // A change during the call outdates its results.
             self.refresh_queue().await?;
         }
-        let known = self.known_runs(files).await?;
-        let warnings: BTreeSet<&String> = known.iter().flat_map(|run| &run.warnings).collect();
-        // The warnings concern the file system of the workers. For `make`, that is the user's own.
-        for warning in warnings
-            .into_iter()
-            .filter(|_| !self.queue.policy.shares_files_with_worker())
-        {
-            explain(warning);
-        }
-        ending.gaps = self.gaps(&pipeline, &known, files).await?;
-        ending.gaps.iter().for_each(|warning| explain(warning));
 
-        if let Some(versioning) = options.versioning.filter(|_| ending.code == 0)
-            && let Some(reason) = self
-                .shortfall(versioning, &call.awaited.runs, &known, files)
-                .await?
-        {
-            explain(&reason);
-            ending.code = FINDING;
+        let known = self.look_up(&inputs.files).await?;
+        // The warnings concern the file system of the workers. For `make`, that is the user's own.
+        if !self.queue.policy.shares_files_with_worker() {
+            let warnings: BTreeSet<&String> = known.iter().flat_map(|it| &it.warnings).collect();
+            warnings.into_iter().for_each(|warning| explain(warning));
         }
-        if options.replaces() && options.is_edit_rejected {
-            explain(
-                "the outputs are those of the pipeline from before the rejected edit; correct the file, and repeat the command",
-            );
-            ending.code = FINDING;
-        } else if options.replaces() && options.tracks_outputs {
-            ending.obsolete = self.obsolete(inputs, Examined::Finished).await?;
+        let gaps = self.gaps(&pipeline, &known, &inputs.files).await?;
+        gaps.iter().for_each(|warning| explain(warning));
+
+        let mut ending = Ending {
+            dead: tally.items.dead,
+            cancelled: tally.items.cancelled,
+            left: tally.items.left,
+            lacks_reduce: tally.lacks_reduce,
+            awaited: Vec::new(),
+            known,
+        };
+        for name in &awaited.submissions {
+            let reply = self.queue.ask_with_retries(&ask::Run(name.clone())).await;
+            ending
+                .awaited
+                .extend(unless_refused(reply)?.map(|status| (name.clone(), status)));
         }
-        Ok(ending)
+        state.facts.ending = Some(ending);
+        match decide(&state.call, &state.facts)? {
+            Step::Finish(conclusion) => Ok((conclusion, gaps)),
+            step => bail!("the call has ended, but has another step: {step:?}"),
+        }
+    }
+
+    /// Prints the findings, and names the outputs that have changed. Digests are cached in `state_dir`.
+    pub(super) async fn report(
+        &self,
+        state: &CallState,
+        conclusion: &Conclusion,
+        state_dir: Option<&Path>,
+    ) -> Result<()> {
+        if state.call.queue.abilities >= Abilities::Files {
+            state.restarted.check.report(&self.queue, state_dir).await?;
+        }
+        for finding in &conclusion.findings {
+            explain(&finding.to_string());
+        }
+        Ok(())
     }
 
     pub(super) async fn obsolete(&self, inputs: &Inputs, examined: Examined) -> Result<Obsolete> {
@@ -243,7 +281,10 @@ impl Submitter {
 
     /// Says which stages `--prune` does not cover.
     pub(super) fn explain_prune(&self, pipeline: &Pipeline) {
-        for stage in pipeline.stages.iter().filter(|_| self.args.prune) {
+        if !self.args.prune {
+            return;
+        }
+        for stage in &pipeline.stages {
             if let Some(bucket) = stage.run.as_ref().and_then(|run| run.bucket.as_ref()) {
                 explain(&format!(
                     "--prune does not work in buckets: obsolete outputs of stage {} in {} are neither named nor deleted",
@@ -251,99 +292,5 @@ impl Submitter {
                 ));
             }
         }
-    }
-
-    /// Explains why the outputs differ from those of a run from scratch, although no item has failed.
-    async fn shortfall(
-        &self,
-        versioning: Versioning,
-        runs: &[RunName],
-        known: &[KnownRun],
-        files: &[Input],
-    ) -> Result<Option<String>> {
-        for name in runs.iter().filter(|_| versioning.joins) {
-            let Some(run) =
-                unless_refused(self.queue.ask_with_retries(&ask::Run(name.clone())).await)?
-            else {
-                continue;
-            };
-            let is_cancelled = run.cancelled > 0 && (run.superseded || versioning.replaces);
-            if is_cancelled || (versioning.replaces && run.submitted > files.len() as u64) {
-                return Ok(Some(format!(
-                    "the `reduce` of submission {name} was cancelled, or has other inputs than this call; \
-                     repeat the command as a new submission"
-                )));
-            }
-        }
-
-        let files = known.iter().flat_map(|known| &known.files);
-        let remedy = if files.clone().any(|file| file.is_lost) {
-            "check that no two inputs have the same output, and repeat the command"
-        } else {
-            "the pipeline or a file in `deps` has changed, so repeat the command"
-        };
-        let stale = files.filter(|file| versioning.is_stale(file)).count() as u64;
-        Ok((versioning.replaces && stale > 0).then(|| {
-            format!(
-                "the results of {} were cancelled, overwritten or outdated during this call; {remedy}",
-                count(stale, "file")
-            )
-        }))
-    }
-}
-
-/// What `--wait` waits for: all given files, whichever call has submitted them.
-fn awaited(call: &Call, known_runs: &[KnownRun], files: &[Input]) -> Awaited {
-    let mut awaited = Awaited {
-        runs: vec![call.run.clone()],
-        files: Vec::new(),
-        is_incomplete: call.options.stays_open,
-    };
-    for known in known_runs {
-        if known.name == call.run || known.name.is_empty() {
-            continue;
-        }
-        if call.options.continues(known) && !known.run.open {
-            awaited.runs.push(known.name.clone());
-        } else {
-            let ids = known.files.iter().map(|file| files[file.index].id.clone());
-            awaited.files.extend(ids);
-        }
-    }
-    awaited
-}
-
-/// Explains why files are not processed, and how they can be.
-fn explain_known(call: &Call, inputs: &[Input]) {
-    let versioning = call.options.versioning;
-    let is_refreshed = |file: &KnownFile| {
-        call.restarted
-            .inputs
-            .contains(&hash(&inputs[file.index].id))
-            || versioning.is_some_and(|it| it.is_stale(file) || (it.joins && file.is_outdated))
-    };
-    let files = call
-        .earlier
-        .iter()
-        .flat_map(|known| &known.files)
-        .filter(|file| !is_refreshed(file));
-    let failed = files.clone().filter(|file| file.has_failed).count() as u64;
-    let outdated = files.clone().filter(|file| file.is_outdated).count() as u64;
-    let finished = files.filter(|file| file.has_ended).count() as u64;
-    if failed > 0 {
-        explain(&format!(
-            "dead-lettered earlier: {}; `logs` shows why. To retry, use `requeue`",
-            count(failed, "file")
-        ));
-    } else if outdated > 0 {
-        explain(&format!(
-            "processed before the pipeline was changed: {}. To recompute the results, add --again",
-            count(outdated, "file")
-        ));
-    } else if finished > 0 {
-        explain(&format!(
-            "already processed, and not processed again: {}. To process them again, add --again",
-            count(finished, "file")
-        ));
     }
 }

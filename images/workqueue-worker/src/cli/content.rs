@@ -4,6 +4,7 @@ use std::convert::Infallible;
 
 use anyhow::{Context, Result};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use queue::call::Payload;
 use queue::name::hash;
 use queue::{Content, ItemId};
 use reqwest::Body;
@@ -37,7 +38,7 @@ impl Submitter {
         &self,
         inputs: &[&Input],
         unique_name: &str,
-        are_known: bool,
+        payload: Payload,
     ) -> Result<Vec<Content>> {
         if self.queue.policy.shares_files_with_worker() {
             return Ok(inputs
@@ -45,8 +46,7 @@ impl Submitter {
                 .map(|it| Content::Blob(it.key_in_place()))
                 .collect());
         }
-        if are_known {
-            // The queue has the contents already.
+        if payload == Payload::Known {
             return Ok(vec![Content::default(); inputs.len()]);
         }
 

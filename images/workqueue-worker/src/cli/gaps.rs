@@ -1,13 +1,13 @@
 //! Names the results that a call lacks although their commands have succeeded.
 
 use anyhow::Result;
+use queue::call::KnownSubmission;
 use queue::name::decoded_path;
 use queue::pipeline::Pipeline;
 use queue::{Item, ItemId, Overwrite, ask};
 
 use super::Submitter;
 use super::inputs::Input;
-use super::versions::KnownRun;
 use crate::failure::name_of;
 use crate::print::count;
 use crate::protocol::reply::unless_refused;
@@ -19,11 +19,11 @@ impl Submitter {
     pub(super) async fn gaps(
         &self,
         pipeline: &Pipeline,
-        known: &[KnownRun],
+        known: &[KnownSubmission],
         files: &[Input],
     ) -> Result<Vec<String>> {
         let mut warnings = Vec::new();
-        let mut ids = known.iter().flat_map(|run| &run.without_outputs);
+        let mut ids = known.iter().flat_map(|it| &it.without_outputs);
         for id in ids.by_ref().take(NAMED_MAX) {
             if let Some(item) = self.item(id).await?
                 && let Some(stage) = pipeline.position(&item.stage)
@@ -40,7 +40,7 @@ impl Submitter {
         }
 
         for Overwrite { path, item, by } in
-            known.iter().flat_map(|run| &run.overwrites).take(NAMED_MAX)
+            known.iter().flat_map(|it| &it.overwrites).take(NAMED_MAX)
         {
             if let Some((item, by)) = self.item(item).await?.zip(self.item(by).await?) {
                 warnings.push(format!(

@@ -12,21 +12,23 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use queue::pipeline::{Pipeline, Stage};
-use queue::{Choice, ItemId, PublishedFile, RunName, Series, ask, meta_variant};
+use anyhow::{Result, bail, ensure};
+use queue::call::{CallResult, Pruning};
+use queue::pipeline::Pipeline;
+use queue::{Choice, ItemId, PublishedFile, RunName, ask, meta_variant};
+use tokio::sync::Mutex;
 
 use self::dep_changes::DepChanges;
 use self::last_call::LastCall;
 use self::ledger::Ledger;
 use self::source::InPlace;
-use super::call::Call;
+use super::call::{CallState, Pause};
 use super::inputs::Inputs;
 use super::link::Link;
 use super::policy::Policy;
 use super::restart::Scope;
 use super::sources;
-use super::wait::Awaited;
+use super::wait::AwaitedItems;
 use super::{QueueCommand, Submitter};
 use crate::config::SubmitArgs;
 use crate::inputs::deps::Deps;
@@ -34,7 +36,7 @@ use crate::inputs::walk::print_skipped;
 use crate::print::explain;
 use crate::protocol::source::Source;
 use crate::rerun;
-use crate::rerun::obsolete::Obsolete;
+use crate::rerun::obsolete::{Examined, Obsolete};
 use crate::rerun::outputs::OutputCheck;
 use crate::rerun::requests::{select, small_pages};
 use crate::server::broker::Broker;
@@ -62,7 +64,8 @@ pub(crate) struct Make {
 pub(crate) struct Queued {
     command: Submitter,
     inputs: Arc<Inputs>,
-    call: Call,
+    call: Mutex<CallState>,
+    awaited: AwaitedItems,
     state: PathBuf,
     ledger: Ledger,
     /// For `--prune`, `--again` and `--from`: the items of inputs that no longer exist.
@@ -156,21 +159,19 @@ impl Make {
         self.last_call.forget()?;
         self.ledger.record(&self.inputs.files)?;
         broker.ask(ask::SetDeps(self.deps.digests())).await?;
-        let mut call = command.begin(&mut self.inputs).await?;
+        let mut call = command.new_call(command.queue_setup().await?, &self.inputs);
+        let Pause::Wait(awaited) = command.advance(&mut call, &mut self.inputs.files).await? else {
+            bail!("the call has ended before its commands have run");
+        };
         if mode == MakeMode::Run {
-            // Only a dry run needs this list, which has an entry for each input.
-            call.earlier = Vec::new();
+            call.forget_known_before();
         }
-        if self.pipeline.stages.iter().any(Stage::collects_runs) {
-            cancel_other_submissions(broker, &call.awaited).await?;
-        }
-        let scope = Scope::new(&self.inputs.files, &call.awaited.runs);
-        rerun::cancel_others(broker, |item| scope.contains(item)).await?;
 
         Ok(Some(Queued {
             command,
             inputs: Arc::new(self.inputs),
-            call,
+            call: Mutex::new(call),
+            awaited,
             dep_changes: dep_changes::replace_manifest(&self.state, &self.deps.manifest())?,
             deps: Arc::new(self.deps),
             last_call: self.last_call,
@@ -197,37 +198,12 @@ impl Make {
                 ..small_pages(queue::State::Done)
             };
             let lacks_output =
-                |item: &_| scope.contains(item) && check.examine(item, Some(&directory)).is_some();
+                |item: &_| scope.contains(item) && check.lacks_output(item, &directory);
             if !select(broker, choice, lacks_output).await?.is_empty() {
                 return Ok(None);
             }
         }
         Ok(Some(check))
-    }
-}
-
-/// Keeps the `reduce` stages of earlier calls from running when the inputs that they share with this call are done.
-async fn cancel_other_submissions(broker: &Broker, awaited: &Awaited) -> Result<()> {
-    let mut after = None;
-    loop {
-        let list = broker.ask(ask::Runs(after)).await?;
-        for other in list.submissions {
-            let has_ended = !other.run.open && other.run.left + other.run.dead == 0;
-            if has_ended || awaited.runs.contains(&other.name) {
-                continue;
-            }
-            let mut choice = Choice {
-                run: Some(other.name),
-                ..Choice::default()
-            };
-            while let Some(next) = broker.ask(ask::Cancel(choice.clone())).await?.next {
-                choice.after = Some(next);
-            }
-        }
-        after = list.next;
-        if after.is_none() {
-            return Ok(());
-        }
     }
 }
 
@@ -245,12 +221,21 @@ impl Queued {
 
     /// Reports the result after all items have ended, and returns the exit code. Replaced results stay for `retention`.
     pub(crate) async fn end(&self, retention: Duration) -> Result<u8> {
-        let mut ending = self
-            .command
-            .end(&self.call, &self.inputs, Some(&self.state))
+        let command = &self.command;
+        let mut call = self.call.lock().await;
+        let (conclusion, gaps) = command
+            .wait_and_conclude(&mut call, &self.awaited, &self.inputs)
             .await?;
-        self.narrow(&mut ending.obsolete).await?;
-        let remaining = ending.obsolete.settle(self.command.args.prune)?;
+        command
+            .report(&call, &conclusion, Some(&self.state))
+            .await?;
+        let mut remaining = 0;
+        if conclusion.pruning != Pruning::Skip {
+            let mut obsolete = command.obsolete(&self.inputs, Examined::Finished).await?;
+            self.narrow(&mut obsolete).await?;
+            remaining = obsolete.settle(conclusion.pruning)?;
+        }
+
         if !self.orphans.is_empty() {
             self.command
                 .queue
@@ -264,14 +249,14 @@ impl Queued {
             .client
             .ask(ask::ForgetReplaced(retention))
             .await?;
-        if ending.code == 0 && remaining == 0 {
-            let awaited = &self.call.awaited;
+        if conclusion.result == CallResult::Success && remaining == 0 {
+            let awaited = &self.awaited;
             let tally = self.command.queue.tally(awaited).await?;
             let status = self.command.queue.client.ask(ask::Status).await?;
             self.last_call
-                .remember(&awaited.runs, &tally, status.stages, ending.gaps)?;
+                .remember(&awaited.submissions, &tally, status.stages, gaps)?;
         }
-        Ok(ending.code)
+        Ok(rerun::exit_code(conclusion.result))
     }
 
     /// Leaves out the files that the queue alone would take for obsolete.
@@ -280,7 +265,7 @@ impl Queued {
         let paths = &self.command.args.paths;
         let are_names_fixed = paths.len() == 1
             || (self.inputs.tables.is_empty() && !paths.iter().any(|path| path.is_dir()));
-        let series = Series::from_hash(self.command.series());
+        let series = self.command.series();
         let had_same_path = |file: &PublishedFile| are_names_fixed && file.series == series;
 
         obsolete.spare(self.deps.paths());

@@ -1,4 +1,4 @@
-//! The rules in which `make` differs from `submit --wait`.
+//! How `make` differs from `submit` in its files and messages.
 
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub(super) enum Policy {
@@ -16,11 +16,6 @@ impl Policy {
 
     /// Whether ids cover content and relative paths, so that the project may be moved.
     pub(super) fn has_portable_ids(self) -> bool {
-        self == Self::Make
-    }
-
-    /// Whether every call reruns outdated and failed items. `--again` then always means all items.
-    pub(super) fn always_renews(self) -> bool {
         self == Self::Make
     }
 

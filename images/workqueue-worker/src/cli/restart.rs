@@ -1,27 +1,27 @@
-//! Restarts the items of a call whose published files were deleted and, for `make`, those that have failed.
+//! Restarts the items of a call that have no usable result, and cancels what earlier calls of `make` have left.
 
 use std::collections::{HashMap, HashSet};
 
 use anyhow::Result;
+use queue::call::{Reason, Restart};
 use queue::name::hash;
-use queue::pipeline::Stage;
-use queue::{Choice, Item, RunName, State, ask};
+use queue::pipeline::{Pipeline, Stage};
+use queue::{Choice, Item, RunName, ask};
 
 use super::Submitter;
 use super::inputs::Input;
-use super::versions::KnownRun;
 use crate::print::explain;
 use crate::protocol::worker_name::{file_system_of, own_file_system};
+use crate::rerun;
 use crate::rerun::outputs::OutputCheck;
-use crate::rerun::requests::small_pages;
-use crate::rerun::{self, Reason};
+use crate::rerun::requests::PAGE_ITEMS;
 
 /// The items for which a call is responsible.
 pub(super) struct Scope {
     /// Hashes of the ids of the inputs.
     inputs: HashSet<u64>,
     /// The submissions whose `reduce` results belong to the call.
-    runs: Vec<RunName>,
+    submissions: Vec<RunName>,
 }
 
 /// The items that were started again.
@@ -36,10 +36,13 @@ pub(super) struct Restarted {
 }
 
 impl Scope {
-    pub(super) fn new(files: &[Input], runs: &[RunName]) -> Self {
+    pub(super) fn new<'a>(
+        inputs: impl IntoIterator<Item = &'a Input>,
+        submissions: &[RunName],
+    ) -> Self {
         Self {
-            inputs: files.iter().map(|input| hash(&input.id)).collect(),
-            runs: runs.to_vec(),
+            inputs: inputs.into_iter().map(|input| hash(&input.id)).collect(),
+            submissions: submissions.to_vec(),
         }
     }
 
@@ -48,13 +51,17 @@ impl Scope {
     }
 
     pub(super) fn contains(&self, item: &Item) -> bool {
-        self.has_input_of(item) || self.runs.contains(&item.run)
+        self.has_input_of(item) || self.submissions.contains(&item.run)
     }
 }
 
 impl Submitter {
     /// Goes through the stages in their order, because a restart withdraws the items that follow.
-    pub(super) async fn restart(&self, scope: &Scope, runs: &[KnownRun]) -> Result<Restarted> {
+    pub(super) async fn restart(&self, restart: &Restart, inputs: &[Input]) -> Result<Restarted> {
+        let scope = Scope::new(
+            restart.inputs.iter().map(|at| &inputs[*at]),
+            &restart.submissions,
+        );
         let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
         let own_file_system = own_file_system();
         let mut restarted = Restarted::default();
@@ -72,14 +79,23 @@ impl Submitter {
                     is_unchecked = true;
                     return false;
                 }
-                let Some(reason) = restarted.check.examine(item, directory.as_deref()) else {
+                let lacks_output = || {
+                    directory
+                        .as_ref()
+                        .is_some_and(|it| restarted.check.lacks_output(item, it))
+                };
+                let Some(reason) = restart.reason(item, lacks_output) else {
                     return false;
                 };
                 restarted.reasons.insert(hash(&item.id), reason);
                 restarted.inputs.insert(hash(&item.root));
                 true
             };
-            for choice in self.candidates(stage, directory.is_some(), runs) {
+            for mut choice in restart.lists(stage, directory.is_some()) {
+                // Older queues refuse a limit.
+                if self.queue.policy.shares_files_with_worker() {
+                    choice.limit = Some(PAGE_ITEMS);
+                }
                 rerun::restart(&self.queue, choice, &mut runs_again).await?;
             }
 
@@ -93,23 +109,48 @@ impl Submitter {
         Ok(restarted)
     }
 
-    /// The lists in which a stage can have items to restart.
-    fn candidates(&self, stage: &Stage, publishes: bool, runs: &[KnownRun]) -> Vec<Choice> {
-        let mut choices = Vec::new();
-        if self.queue.policy.always_renews() {
-            choices.push(small_pages(State::Dead));
-            choices.extend(publishes.then(|| small_pages(State::Done)));
-        } else if publishes {
-            let runs = runs.iter().filter(|run| !run.name.is_empty());
-            choices.extend(runs.map(|run| Choice {
-                run: Some(run.name.clone()),
-                state: Some(State::Done),
-                ..Choice::default()
-            }));
+    /// Cancels all unfinished items but those of these inputs and submissions.
+    pub(super) async fn cancel_others(
+        &self,
+        pipeline: &Pipeline,
+        inputs: &[Input],
+        submissions: &[RunName],
+    ) -> Result<()> {
+        if pipeline.stages.iter().any(Stage::collects_runs) {
+            self.cancel_other_submissions(submissions).await?;
         }
-        for choice in &mut choices {
-            choice.stage = Some(stage.name.clone());
+        let scope = Scope::new(inputs, submissions);
+        rerun::cancel_others(&self.queue, |item| scope.contains(item)).await
+    }
+
+    /// Keeps the `reduce` stages of earlier calls from running when the inputs that they share with this call are done.
+    async fn cancel_other_submissions(&self, awaited: &[RunName]) -> Result<()> {
+        let mut after = None;
+        loop {
+            let list = self.queue.client.ask(ask::Runs(after)).await?;
+            for other in list.submissions {
+                let has_ended = !other.run.open && other.run.left + other.run.dead == 0;
+                if has_ended || awaited.contains(&other.name) {
+                    continue;
+                }
+                let mut choice = Choice {
+                    run: Some(other.name),
+                    ..Choice::default()
+                };
+                while let Some(next) = self
+                    .queue
+                    .client
+                    .ask(ask::Cancel(choice.clone()))
+                    .await?
+                    .next
+                {
+                    choice.after = Some(next);
+                }
+            }
+            after = list.next;
+            if after.is_none() {
+                return Ok(());
+            }
         }
-        choices
     }
 }

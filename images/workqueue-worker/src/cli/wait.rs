@@ -5,11 +5,13 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 use queue::ask::Ask;
+use queue::call::Awaited;
 use queue::notify::{Event, Target};
 use queue::{Choice, IDS_MAX, Item, ItemId, KnownItem, RunName, State, Status, UNBLOCK, ask};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
+use super::inputs::Input;
 use super::{FINDING, POLL_INTERVAL, QueueCommand, TIMED_OUT};
 use crate::config::WaitArgs;
 use crate::failure::{name_of, with_last_line};
@@ -31,14 +33,14 @@ const NAMED_FAILURES_MAX: usize = 5;
 
 /// Items that a command waits for.
 #[derive(Default)]
-pub(super) struct Awaited {
-    /// Names of submissions. All of their items are awaited.
-    pub(super) runs: Vec<RunName>,
+pub(super) struct AwaitedItems {
+    /// All items of these submissions are awaited.
+    pub(super) submissions: Vec<RunName>,
     /// Ids of files that were submitted among many others.
-    pub(super) files: Vec<ItemId>,
+    files: Vec<ItemId>,
     /// Some files of this call are missing in the submission, so it stays open. Only the others are
     /// awaited.
-    pub(super) is_incomplete: bool,
+    is_incomplete: bool,
 }
 
 /// Number of awaited items in each state.
@@ -49,28 +51,50 @@ pub(super) struct Tally {
     /// Name of a submission to which more items may be added.
     open: Option<RunName>,
     /// Whether an edit of the pipeline has cancelled a `reduce` of the first awaited submission.
-    lacks_reduce: bool,
+    pub(super) lacks_reduce: bool,
 }
+
+// === impl AwaitedItems ===
+
+impl AwaitedItems {
+    pub(super) fn new(awaited: Awaited, inputs: &[Input]) -> Self {
+        Self {
+            submissions: awaited.submissions,
+            files: awaited
+                .inputs
+                .iter()
+                .map(|at| inputs[*at].id.clone())
+                .collect(),
+            is_incomplete: awaited.is_incomplete,
+        }
+    }
+}
+
+// === impl QueueCommand ===
 
 impl QueueCommand {
     pub(super) async fn wait(&self, args: &WaitArgs) -> Result<u8> {
         let run = args.run.clone();
         // A queue that cannot be reached at first is an error. Later the command waits for its return.
         self.client.ask(ask::Run(run.clone())).await?;
-        let awaited = Awaited {
-            runs: vec![run],
-            ..Awaited::default()
+        let awaited = AwaitedItems {
+            submissions: vec![run],
+            ..AwaitedItems::default()
         };
-        self.wait_for(&awaited, args.timeout, None).await
+        Ok(match self.wait_for(&awaited, args.timeout, None).await? {
+            None => TIMED_OUT,
+            Some(tally) if tally.items.dead > 0 || tally.lacks_reduce => FINDING,
+            Some(_) => 0,
+        })
     }
 
-    /// Waits until all awaited items have ended, and prints how many have succeeded.
+    /// Waits until all awaited items have ended, and prints how many have succeeded. Returns `None` after `limit`.
     pub(super) async fn wait_for(
         &self,
-        awaited: &Awaited,
+        awaited: &AwaitedItems,
         limit: Option<Duration>,
         target: Option<&Target>,
-    ) -> Result<u8> {
+    ) -> Result<Option<Tally>> {
         let started = Instant::now();
         let mut last_change = Instant::now();
         let mut last_explained = Instant::now();
@@ -84,7 +108,7 @@ impl QueueCommand {
             });
             let Ok(counted) = timeout(left, self.tally(awaited)).await else {
                 self.print_tally(&tally)?;
-                return Ok(TIMED_OUT);
+                return Ok(None);
             };
             let previous_left = tally.items.left;
             tally = counted?;
@@ -109,11 +133,11 @@ impl QueueCommand {
                 if let Some(target) = target {
                     self.notify(target, awaited, &tally).await;
                 }
-                return Ok(FINDING * u8::from(tally.items.dead > 0 || tally.lacks_reduce));
+                return Ok(Some(tally));
             }
             if limit.is_some_and(|limit| started.elapsed() > limit) {
                 self.print_tally(&tally)?;
-                return Ok(TIMED_OUT);
+                return Ok(None);
             }
 
             if tally.items.left != previous_left {
@@ -135,9 +159,10 @@ impl QueueCommand {
     }
 
     /// Prints the first dead-lettered items with the cause of each, and the stages that wait for them.
-    async fn name_failed_items(&self, awaited: &Awaited) -> Result<()> {
+    async fn name_failed_items(&self, awaited: &AwaitedItems) -> Result<()> {
         let files: BTreeSet<&ItemId> = awaited.files.iter().collect();
-        let mut runs: Vec<Option<RunName>> = awaited.runs.iter().cloned().map(Some).collect();
+        let mut runs: Vec<Option<RunName>> =
+            awaited.submissions.iter().cloned().map(Some).collect();
         if !files.is_empty() {
             // These files can belong to any submission.
             runs = vec![None];
@@ -148,7 +173,10 @@ impl QueueCommand {
         for run in runs {
             let is_awaited = run.is_some();
             let name = |item: Item| {
-                if is_awaited || files.contains(&item.root) || awaited.runs.contains(&item.run) {
+                if is_awaited
+                    || files.contains(&item.root)
+                    || awaited.submissions.contains(&item.run)
+                {
                     failed += 1;
                     if failed <= NAMED_FAILURES_MAX {
                         let cause = item.attempts.last().map(with_last_line).unwrap_or_default();
@@ -189,8 +217,8 @@ impl QueueCommand {
     }
 
     /// Sends the notification that `submit --notify` requests.
-    async fn notify(&self, target: &Target, awaited: &Awaited, tally: &Tally) {
-        let run = awaited.runs.first().map_or("", RunName::as_str);
+    async fn notify(&self, target: &Target, awaited: &AwaitedItems, tally: &Tally) {
+        let run = awaited.submissions.first().map_or("", RunName::as_str);
         let items = &tally.items;
         let event = Event::of_submission(run, items.done, items.dead, items.cancelled);
         if let Err(error) = send_with_retries(target, &event, self.notify_proxy.as_ref()).await {
@@ -213,9 +241,9 @@ impl QueueCommand {
         self.print_result(&text, &value)
     }
 
-    pub(super) async fn tally(&self, awaited: &Awaited) -> Result<Tally> {
+    pub(super) async fn tally(&self, awaited: &AwaitedItems) -> Result<Tally> {
         let mut tally = Tally::default();
-        for name in &awaited.runs {
+        for name in &awaited.submissions {
             let request = ask::Run(name.clone());
             let run = self.ask_with_retries(&request).await?;
             tally.items.done += run.done;
@@ -223,7 +251,7 @@ impl QueueCommand {
             tally.items.cancelled += run.cancelled;
             tally.items.left += run.left;
             tally.unrouted += run.unrouted;
-            tally.lacks_reduce |= run.reduce_cancelled && awaited.runs.first() == Some(name);
+            tally.lacks_reduce |= run.reduce_cancelled && awaited.submissions.first() == Some(name);
             if run.open {
                 tally.open = Some(name.clone());
             }

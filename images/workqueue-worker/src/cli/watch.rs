@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use queue::call::QueueSetup;
 use queue::id::ID_BYTES_MAX;
 use queue::pipeline::Pipeline;
 use queue::{IDS_MAX, StageName, ask};
@@ -22,7 +23,6 @@ use super::Submitter;
 use super::content::UploadFailed;
 use super::inputs::{Input, Inputs};
 use super::sources::add_flag_meta;
-use super::submit::SendOptions;
 use crate::inputs::walk::{FileFilter, Walk, walk_apart};
 use crate::print::explain;
 use crate::protocol::reply::AskError;
@@ -99,31 +99,6 @@ impl Submitter {
             sleep(interval).await;
         }
     }
-
-    /// Submits the new files, and makes the queue remember all of them.
-    async fn submit_and_remember(&self, files: &mut [Input], options: SendOptions) -> Result<()> {
-        let options = SendOptions {
-            remember: true,
-            ..options
-        };
-        let (run, known_runs) = self.submit_files(files, options).await?;
-
-        // A file that an ordinary `submit` has sent would be forgotten after `retention`, and processed again.
-        let with_items = known_runs.iter().filter(|known| !known.name.is_empty());
-        let known: Vec<&Input> = with_items
-            .flat_map(|known| &known.files)
-            .map(|file| &files[file.index])
-            .collect();
-        if !known.is_empty() {
-            let options = SendOptions {
-                remember: true,
-                are_known: true,
-                ..SendOptions::default()
-            };
-            self.send(run, &known, options).await?;
-        }
-        Ok(())
-    }
 }
 
 impl Watcher<'_> {
@@ -150,10 +125,9 @@ impl Watcher<'_> {
             return Ok(());
         }
         let submitter = self.submitter;
-        let options = submitter.send_options().await?;
-        let pipeline = submitter.queue.ask_with_retries(&ask::Pipeline).await?;
-        self.warn_of_reports(&pipeline);
-        let outputs = output_directories(&pipeline);
+        let setup = submitter.queue_setup().await?;
+        self.warn_of_reports(&setup.pipeline);
+        let outputs = output_directories(&setup.pipeline);
         if outputs != self.outputs {
             // The scan may have taken outputs for inputs, so it is repeated.
             self.outputs = outputs;
@@ -188,29 +162,27 @@ impl Watcher<'_> {
         let has_failed = |input: &Input| input.path().is_some_and(|it| self.files.has_failed(it));
         let (retries, others): (Vec<_>, Vec<_>) = inputs.files.into_iter().partition(has_failed);
         if !others.is_empty() {
-            self.submit_together(others, options).await?;
+            self.submit_together(others, &setup).await?;
         }
         for input in retries {
-            if !self.submit_together(vec![input], options).await? {
+            if !self.submit_together(vec![input], &setup).await? {
                 break;
             }
         }
         Ok(())
     }
 
-    /// Makes one submission. Returns `false` if one file has failed it. The next scan submits the others without that
+    /// Makes one call. Returns `false` if one file has failed it. The next scan submits the others without that
     /// file.
-    async fn submit_together(
-        &mut self,
-        mut inputs: Vec<Input>,
-        options: SendOptions,
-    ) -> Result<bool> {
+    async fn submit_together(&mut self, files: Vec<Input>, setup: &QueueSetup) -> Result<bool> {
         let started_at = Instant::now();
-        if let Err(error) = self
-            .submitter
-            .submit_and_remember(&mut inputs, options)
-            .await
-        {
+        let inputs = Inputs {
+            files,
+            ..Inputs::default()
+        };
+        let mut call = self.submitter.new_call(setup.clone(), &inputs);
+        let mut inputs = inputs.files;
+        if let Err(error) = self.submitter.advance(&mut call, &mut inputs).await {
             let failed = error.downcast_ref::<UploadFailed>().map(|it| &it.input);
             let input = inputs.iter().find(|input| Some(&input.id) == failed);
             let Some(path) = input.and_then(Input::path) else {

@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use command_quoting::NameInProgram;
+use queue::call::{Batch, InputKeys};
 use queue::id::shortened_input_id;
 use queue::name::{decoded_path, encoded_path, hash};
-use queue::{Content, File, Item, ItemId, Meta, Submitted, Version};
+use queue::{Content, File, Item, ItemId, Meta, Submitted};
 
+use super::Each;
 use super::rows::NOTHING;
-use super::{Each, STAGE};
 use crate::inputs::fingerprint::{FileContent, Fingerprint};
 use crate::inputs::rows::{Row, check_columns};
 use crate::inputs::walk::{self, FileStatus, FoundFile, Skipped, walk};
@@ -197,15 +198,16 @@ impl Each {
         path.file_name().unwrap_or_default().display().to_string()
     }
 
-    pub(crate) fn submitted(&self, planned: &Planned) -> Submitted {
-        let mut submitted = self.without_fingerprint(planned);
-        let input = hash(&format!("{} {}", self.command_in_ids, self.name(planned)));
-        submitted.version = Some(Version {
-            input: format!("{input:016x}"),
-            invalidates: Vec::from_iter(self.again.then(|| STAGE.into())),
-            ..Version::default()
-        });
-        if let Input::File { content, .. } = &planned.input {
+    pub(crate) fn submitted(&self, planned: &Planned, batch: &Batch) -> Submitted {
+        let keys = InputKeys {
+            source: None,
+            identity: hash(&format!("{} {}", self.command_in_ids, self.name(planned))),
+            variant: None,
+        };
+        let mut submitted = batch.complete(self.without_fingerprint(planned), keys);
+        if batch.has_fingerprints
+            && let Input::File { content, .. } = &planned.input
+        {
             submitted.fingerprint = content.fingerprint(&self.path(planned));
         }
         submitted

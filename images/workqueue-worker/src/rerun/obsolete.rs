@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use queue::call::Pruning;
 use queue::name::{decoded_path, is_inside};
 use queue::{IDS_MAX, ItemId, PublishedFile, PublishedQuery, ask};
 
@@ -146,9 +147,9 @@ impl Obsolete {
         Ok(has_printed)
     }
 
-    /// Deletes the files if `prunes` is set, and otherwise names them. Returns how many remain.
-    pub(crate) fn settle(&self, prunes: bool) -> Result<usize> {
-        if prunes {
+    /// Deletes or names the files. Returns how many remain.
+    pub(crate) fn settle(&self, pruning: Pruning) -> Result<usize> {
+        if pruning == Pruning::Delete {
             self.name_unproven();
             return Ok(self.prune()? + self.unproven.len());
         }

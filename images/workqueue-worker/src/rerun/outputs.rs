@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use queue::name::{decoded_path, encoded_path};
-use queue::{Digest, IDS_MAX, Item, OutputPath, PublishedQuery, State, ask};
+use queue::{Digest, IDS_MAX, Item, OutputPath, PublishedQuery, ask};
 
+use super::NAMED_MAX;
 use super::requests::Queue;
-use super::{NAMED_MAX, Reason};
 use crate::clock;
 use crate::inputs::digest_cache::DigestCache;
 use crate::inputs::walk::FileStatus;
@@ -37,12 +37,11 @@ impl OutputCheck {
         }
     }
 
-    /// Returns why an item must run again. `directory` is where its stage publishes, if this process sees that place.
-    pub(crate) fn examine(&mut self, item: &Item, directory: Option<&Path>) -> Option<Reason> {
-        if item.state == State::Dead {
-            return Some(Reason::Failed);
+    /// Whether a file that a finished item has published in `directory` is missing.
+    pub(crate) fn lacks_output(&mut self, item: &Item, directory: &Path) -> bool {
+        if item.partial {
+            return false;
         }
-        let directory = directory.filter(|_| item.state == State::Done && !item.partial)?;
         let attempt =
             item.started_at - TICK..=item.started_at + Duration::from_millis(item.took_ms + 1);
 
@@ -56,7 +55,7 @@ impl OutputCheck {
             {
                 Ok(metadata) => metadata,
                 Err(error) if matches!(error.kind(), NotFound | NotADirectory) => {
-                    return Some(Reason::OutputDeleted);
+                    return true;
                 }
                 // A directory that this user may not read proves nothing.
                 Err(_) => continue,
@@ -79,7 +78,7 @@ impl OutputCheck {
             }
         }
         self.touched.extend(touched);
-        None
+        false
     }
 
     /// Names the examined outputs that differ from their records. Digests are cached in the directory `state`.

@@ -8,7 +8,7 @@ use crate::protocol::reply::ReplyTo;
 use crate::server::broker::Broker;
 
 /// Number of items in a small page. Each item can hold inline files.
-const PAGE_ITEMS: u64 = 200;
+pub(crate) const PAGE_ITEMS: u64 = 200;
 
 /// A queue that responds to requests.
 pub(crate) trait Queue {

@@ -5,11 +5,12 @@
 //! replay every failure. Threads, disks and clocks belong to the caller.
 //!
 //! Reading order: [`pipeline`] (the stages), `item` (the records of items and submissions), [`ask`] (the requests and
-//! their replies), `machine` ([`Queue`], which handles them), [`records`] (where the state is kept), [`notify`] (events
+//! their replies), `machine` ([`Queue`], which handles them), [`call`] (what a client asks of it), [`records`] (where the state is kept), [`notify`] (events
 //! for users), [`id`] (how ids are composed), [`name`] and [`exact`] (file names and long numbers as text).
 
 pub mod pipeline;
 
+pub mod call;
 mod cause;
 pub mod id;
 mod item;

@@ -5,16 +5,17 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 
 use anyhow::Result;
+use queue::call::Reason;
 use queue::name::hash;
 use queue::pipeline::{Pipeline, Spared};
 use queue::{Choice, Item, Staleness, State};
 
 use super::Queued;
 use super::source::protect;
+use crate::cli::call::CallState;
 use crate::cli::restart::Scope;
 use crate::failure::name_of;
 use crate::print::{self, count, explain};
-use crate::rerun::Reason;
 use crate::rerun::named::NamedOutputs;
 use crate::rerun::obsolete::Examined;
 use crate::rerun::requests::{for_each, small_pages};
@@ -27,11 +28,11 @@ impl Queued {
     pub(crate) async fn list(&self, pipeline: &Pipeline) -> Result<bool> {
         let files = &self.inputs.files;
         let scope = Scope::new(files, &[]);
-        let known: KnownInputs = self
-            .call
-            .earlier
+        let call = self.call.lock().await;
+        let known: KnownInputs = call
+            .known_before()
             .iter()
-            .flat_map(|run| &run.files)
+            .flat_map(|it| &it.inputs)
             .map(|file| (hash(&files[file.index].id), file.staleness))
             .collect();
 
@@ -77,7 +78,7 @@ impl Queued {
                         }
                         rewritten.push(output);
                     }
-                    let reason = self.reason(&item, &scope, &known);
+                    let reason = self.reason(&call, &item, &scope, &known);
                     Ok(print::result(print::printable(&format!(
                         "{name}: {subject} ({reason})"
                     )))?)
@@ -89,8 +90,7 @@ impl Queued {
                 print::result(format!("{name}: the new results of {}", causes.join(", ")))?;
             }
         }
-        self.call
-            .restarted
+        call.restarted
             .check
             .report(&self.command.queue, Some(&self.state))
             .await?;
@@ -112,7 +112,7 @@ impl Queued {
         Ok(obsolete.preview()? || !self.orphans.is_empty())
     }
 
-    fn reason(&self, item: &Item, scope: &Scope, known: &KnownInputs) -> &str {
+    fn reason(&self, call: &CallState, item: &Item, scope: &Scope, known: &KnownInputs) -> &str {
         let earlier = known.get(&hash(&item.root));
         if earlier.is_none() && scope.has_input_of(item) {
             return "new or changed input";
@@ -123,16 +123,15 @@ impl Queued {
         if self.command.args.from.as_ref() == Some(&item.stage) {
             return "--from";
         }
-        match self.call.restarted.reasons.get(&hash(&item.id)) {
+        match call.restarted.reasons.get(&hash(&item.id)) {
             Some(Reason::Failed) => return Staleness::Failed.as_str(),
             Some(Reason::OutputDeleted) => return "an output was deleted",
-            None => {}
+            Some(Reason::Again) | None => {}
         }
-        let mut stale = self
-            .call
-            .earlier
+        let mut stale = call
+            .known_before()
             .iter()
-            .filter_map(|run| run.stale_stages.get(&item.stage));
+            .filter_map(|it| it.stale_stages.get(&item.stage));
         if stale.any(|it| *it == Staleness::NewStage) {
             return Staleness::NewStage.as_str();
         }
@@ -143,11 +142,10 @@ impl Queued {
             Some(staleness) => {
                 staleness.map_or("another stage of this input runs again", Staleness::as_str)
             }
-            None => self
-                .call
-                .earlier
+            None => call
+                .known_before()
                 .iter()
-                .find_map(|run| run.stale_stages.get(&item.stage))
+                .find_map(|it| it.stale_stages.get(&item.stage))
                 .map_or("the set of inputs or the pipeline has changed", |it| {
                     it.as_str()
                 }),

@@ -111,7 +111,7 @@ pub struct Events {
 }
 
 /// Result of a submission.
-#[derive(Clone, Debug, Deserialize, JsonSchema, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct Receipt {
     /// Name of the submission.
     pub run: RunName,

@@ -1,0 +1,157 @@
+//! What a front end has learned so far.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::id::{ItemId, RunName, StageName};
+use crate::item::Run;
+use crate::machine::{KnownItem, Overwrite, Receipt, Staleness};
+
+/// The facts of a call. Inputs are named by their positions among the inputs of the call.
+#[derive(Debug, Default)]
+pub struct Facts {
+    /// The number of inputs.
+    pub inputs: usize,
+    /// Whether inputs are missing, because they could not be read.
+    pub is_incomplete: bool,
+    /// The submissions that had some of the inputs before this call.
+    pub before: Option<Vec<KnownSubmission>>,
+    /// The names of inputs of which the interrupted submission has another version.
+    pub changed_inputs: Option<Vec<String>>,
+    /// What the queue has accepted.
+    pub receipt: Option<Receipt>,
+    /// The submissions that have the inputs since then.
+    pub after: Option<Vec<KnownSubmission>>,
+    /// Whether the step `Restart` was taken.
+    pub has_restarted: bool,
+    /// Whether the step `CancelOthers` was taken.
+    pub has_cancelled_others: bool,
+    /// How the wait has ended.
+    pub ending: Option<Ending>,
+}
+
+/// The state of the awaited items at the end of the wait.
+#[derive(Debug, Default)]
+pub struct Ending {
+    /// Items that were dead-lettered.
+    pub dead: u64,
+    /// Items that were cancelled.
+    pub cancelled: u64,
+    /// Items that are not finished, because the call was stopped.
+    pub left: u64,
+    /// Whether an edit of the pipeline has cancelled a `reduce` of the call's submission.
+    pub lacks_reduce: bool,
+    /// The awaited submissions that still exist.
+    pub awaited: Vec<(RunName, Run)>,
+    /// The submissions that have the inputs.
+    pub known: Vec<KnownSubmission>,
+}
+
+/// A submission that has some of the inputs of a call.
+#[derive(Debug, Default)]
+pub struct KnownSubmission {
+    /// Empty for the inputs that have expired, and that the queue only remembers.
+    pub name: RunName,
+    /// The progress of the whole submission.
+    pub status: Run,
+    /// The inputs of the call that the submission has.
+    pub inputs: Vec<KnownInput>,
+    /// What the workers have reported about the outputs of these inputs.
+    pub warnings: BTreeSet<String>,
+    /// The items whose commands have written nothing.
+    pub without_outputs: BTreeSet<ItemId>,
+    /// The first outputs that other items have overwritten.
+    pub overwrites: Vec<Overwrite>,
+    /// For each stage with results that do not count: one of the reasons.
+    pub stale_stages: BTreeMap<StageName, Staleness>,
+}
+
+/// The state of an input's results. A call keeps it for each input, so it is small.
+#[derive(Debug)]
+pub struct KnownInput {
+    /// Position among the inputs of the call.
+    pub index: usize,
+    /// Whether all its items have ended.
+    pub has_ended: bool,
+    /// Whether one of them was dead-lettered.
+    pub has_failed: bool,
+    /// Whether a result is from before a change of the pipeline.
+    pub is_outdated: bool,
+    /// Whether a result was cancelled or overwritten.
+    pub is_lost: bool,
+    /// Whether another version of the input was submitted later.
+    pub is_superseded: bool,
+    /// Whether this call has uploaded the input again, because its blob was missing.
+    pub is_restored: bool,
+    /// Why the first result does not count.
+    pub staleness: Option<Staleness>,
+    /// The key of the blob with the content.
+    pub blob: Option<Box<str>>,
+}
+
+// === impl Facts ===
+
+impl Facts {
+    /// Notes that the step `Repair` has restarted the failed inputs whose blobs were restored.
+    pub fn note_repair(&mut self) {
+        let known = self.before.iter_mut().flatten();
+        for input in known.flat_map(|it| &mut it.inputs) {
+            if input.needs_repair() {
+                input.has_failed = false;
+                input.has_ended = false;
+            }
+        }
+    }
+}
+
+// === impl KnownSubmission ===
+
+impl KnownSubmission {
+    /// A call names no more overwritten outputs than this.
+    const OVERWRITES_MAX: usize = 20;
+
+    /// Adds the queue's reply for the input at this position.
+    pub fn add(&mut self, index: usize, item: KnownItem) {
+        self.inputs.push(KnownInput {
+            index,
+            has_ended: item.left == 0,
+            has_failed: item.dead > 0,
+            is_outdated: item.outdated > 0,
+            is_lost: item.replaced + item.cancelled > 0,
+            is_superseded: false,
+            is_restored: false,
+            staleness: item.stale.first().map(|stale| stale.reason),
+            blob: item.blob.map(Box::from),
+        });
+        self.warnings.extend(item.warnings);
+        self.without_outputs.extend(item.without_outputs);
+        if self.overwrites.len() < Self::OVERWRITES_MAX {
+            self.overwrites.extend(item.overwrite);
+        }
+        self.stale_stages
+            .extend(item.stale.into_iter().map(|it| (it.stage, it.reason)));
+    }
+
+    /// Whether the queue has removed the items, and only remembers the inputs.
+    #[must_use]
+    pub fn has_expired(&self) -> bool {
+        self.name.is_empty()
+    }
+
+    /// Whether the call names every input of the submission.
+    pub(super) fn is_part_of_call(&self) -> bool {
+        self.inputs.len() as u64 == self.status.submitted && !self.status.superseded
+    }
+
+    /// Whether the call names most inputs of the submission. The others may have changed or gone since.
+    pub(super) fn is_mostly_part_of_call(&self) -> bool {
+        self.inputs.len() as u64 * 2 > self.status.submitted
+    }
+}
+
+// === impl KnownInput ===
+
+impl KnownInput {
+    pub(super) fn needs_repair(&self) -> bool {
+        self.has_failed && self.is_restored
+    }
+}

@@ -1,0 +1,111 @@
+//! Decides which items that have ended run again.
+//!
+//! The queue itself recomputes results that are outdated or overwritten. Only the front end sees that a published file
+//! was deleted.
+
+use super::facts::{Facts, KnownSubmission};
+use super::request::{Call, FrontEnd, Repeat};
+use super::waiting::Awaited;
+use crate::id::RunName;
+use crate::item::{Item, State};
+use crate::machine::Choice;
+use crate::pipeline::Stage;
+
+/// The items that a front end examines.
+#[derive(Debug)]
+pub struct Restart {
+    /// The positions of the inputs whose items are examined.
+    pub inputs: Vec<usize>,
+    /// The submissions whose `reduce` results are examined too.
+    pub submissions: Vec<RunName>,
+    /// The submissions that have these items. `None` if the call is the only user of its queue.
+    holders: Option<Vec<RunName>>,
+    repeats_all: bool,
+}
+
+/// Why an item that has ended runs again.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Reason {
+    /// The item was dead-lettered.
+    Failed,
+    /// A published file is missing.
+    OutputDeleted,
+    /// The user has asked for it.
+    Again,
+}
+
+impl Restart {
+    pub(super) fn of_all_inputs(
+        call: &Call,
+        facts: &Facts,
+        after: &[KnownSubmission],
+        awaited: &Awaited,
+    ) -> Self {
+        let with_items = after.iter().filter(|it| !it.has_expired());
+        let is_shared = call.request.front_end != FrontEnd::Make;
+        Self {
+            inputs: (0..facts.inputs).collect(),
+            submissions: awaited.submissions.clone(),
+            holders: is_shared.then(|| with_items.map(|it| it.name.clone()).collect()),
+            repeats_all: false,
+        }
+    }
+
+    /// `None` if no version has returned whose items the queue still has.
+    pub(super) fn of_returned_versions(call: &Call, before: &[KnownSubmission]) -> Option<Self> {
+        let mut inputs = Vec::new();
+        let mut holders = Vec::new();
+        for known in before.iter().filter(|it| !it.has_expired()) {
+            let returned = known.inputs.iter().filter(|it| call.has_returned(it));
+            if returned.clone().next().is_some() {
+                inputs.extend(returned.map(|it| it.index));
+                holders.push(known.name.clone());
+            }
+        }
+        (!inputs.is_empty()).then_some(Self {
+            inputs,
+            submissions: Vec::new(),
+            holders: Some(holders),
+            repeats_all: false,
+        })
+    }
+
+    pub(super) fn for_each(call: &Call, facts: &Facts) -> Self {
+        Self {
+            inputs: (0..facts.inputs).collect(),
+            submissions: Vec::new(),
+            holders: None,
+            repeats_all: call.request.repeat == Repeat::Again,
+        }
+    }
+
+    /// The lists in which a stage can have items to restart. `has_directory` says whether the stage replaces files in a
+    /// directory. A queue with other users keeps its dead-lettered items until one of them retries those.
+    #[must_use]
+    pub fn lists(&self, stage: &Stage, has_directory: bool) -> Vec<Choice> {
+        let list = |state, submission: Option<&RunName>| Choice {
+            stage: Some(stage.name.clone()),
+            state: Some(state),
+            run: submission.cloned(),
+            ..Choice::default()
+        };
+        match &self.holders {
+            None if has_directory => vec![list(State::Dead, None), list(State::Done, None)],
+            None => vec![list(State::Dead, None)],
+            Some(names) if has_directory => {
+                names.iter().map(|it| list(State::Done, Some(it))).collect()
+            }
+            Some(_) => Vec::new(),
+        }
+    }
+
+    /// Why an item of these lists runs again. `lacks_output` looks at the files of an item that is done.
+    pub fn reason(&self, item: &Item, lacks_output: impl FnOnce() -> bool) -> Option<Reason> {
+        match item.state {
+            State::Dead => Some(Reason::Failed),
+            State::Done if self.repeats_all => Some(Reason::Again),
+            State::Done if lacks_output() => Some(Reason::OutputDeleted),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! Sends the batches of a call to the queue.
+//!
+//! A batch is sent in parts, so a call that is interrupted leaves a submission that is open. The next call with these
+//! inputs finds that submission, and sends the rest.
+
+use std::sync::Once;
+
+use anyhow::{Context, Result, ensure};
+use management::duration::millis;
+use queue::call::{Batch, InputKeys, Payload, Plan};
+use queue::{File, Receipt, Submission, Submitted, ask, meta_variant};
+use serde_json::json;
+
+use super::Submitter;
+use super::inputs::{Input, Origin};
+use super::sources::flag_meta;
+use crate::print::{count, explain};
+use crate::protocol::refusal::RefusalKind;
+use crate::protocol::reply::{AskError, unless_refused};
+use crate::worker::attempt::INLINE_BYTES_MAX;
+
+/// Most files in one request.
+const FILES_MAX: usize = 500;
+/// A request gets no further files when their contents have this size.
+const REQUEST_BYTES: usize = 4 * 1024 * 1024;
+
+impl Submitter {
+    /// Sends all batches of a plan, and prints how many inputs the queue has accepted.
+    pub(super) async fn send_plan(&self, plan: &Plan, inputs: &[Input]) -> Result<Receipt> {
+        if let Some(skipped) = plan.skipped_by_again {
+            explain_partial_again(skipped);
+        }
+
+        let mut receipt = Receipt::default();
+        for batch in &plan.batches {
+            let sent = self.send(batch, inputs).await;
+            if batch.payload == Payload::Known {
+                sent.context("submitting the files that the queue knows already failed")?;
+                continue;
+            }
+            let sent = sent?;
+            receipt.run = sent.run;
+            receipt.new += sent.new;
+            receipt.known += sent.known;
+            self.ensure_kept(&receipt).await?;
+        }
+
+        let unlisted = receipt.known;
+        receipt.known += plan.known;
+        if self.queue.policy.shows_submissions() {
+            let Receipt { run, new, known } = &receipt;
+            self.queue.print_result(
+                &format!("run={run} new={new} known={known}"),
+                &json!({"run": run, "new": new, "known": known}),
+            )?;
+        }
+        if unlisted > 0 && !self.args.watch {
+            self.explain_unlisted(unlisted).await?;
+        }
+        Ok(receipt)
+    }
+
+    /// Prints a note about known files if the queue runs an earlier version, which cannot list or repeat them.
+    async fn explain_unlisted(&self, files: u64) -> Result<()> {
+        if self.queue.known(Vec::new()).await?.is_some() {
+            return Ok(());
+        }
+        let files = count(files, "file");
+        ensure!(
+            !self.args.again,
+            "not processed again: {files}, because the queue runs an earlier version without \
+             --again; upgrade the queue, or change the files, for example with `touch`"
+        );
+        explain(&format!(
+            "submitted before: {files}. The queue runs an earlier version, so --wait neither waits \
+             for these files nor counts them"
+        ));
+        Ok(())
+    }
+
+    /// Fails if the queue has lost files between two requests of this call, as a queue on Redis can in a failover.
+    async fn ensure_kept(&self, receipt: &Receipt) -> Result<()> {
+        let request = ask::Run(receipt.run.clone());
+        let Some(run) = unless_refused(self.queue.ask_with_retries(&request).await)? else {
+            return Ok(());
+        };
+        // Queues of earlier versions do not count submitted files.
+        ensure!(
+            run.submitted == 0 || run.submitted >= receipt.new,
+            "the queue has accepted {} files and has only {} of them, because its store has lost \
+             data; cancel the submission {}, and repeat the command with --again",
+            receipt.new,
+            run.submitted,
+            receipt.run
+        );
+        Ok(())
+    }
+
+    /// Sends a batch, and closes its submission unless that stays open.
+    pub(super) async fn send(&self, batch: &Batch, inputs: &[Input]) -> Result<Receipt> {
+        let files: Vec<&Input> = batch.inputs.iter().map(|at| &inputs[*at]).collect();
+        let mut receipt = Receipt::default();
+        let mut progress = management::Progress::new("files submitted", files.len());
+        let blob_dir = unique_name();
+        let mut sent = 0;
+        loop {
+            let (count, accepted) = match self.send_part(batch, &files[sent..], &blob_dir).await {
+                Err(error) if sent > 0 => {
+                    return Err(error.context(format!(
+                        "submission {} is not complete: the queue has {sent} of {} new files; repeat the command to \
+                         send the others",
+                        batch.submission,
+                        files.len()
+                    )));
+                }
+                part => part?,
+            };
+            sent += count;
+            if self.queue.policy.shows_submissions() || files.len() > FILES_MAX {
+                progress.step(count);
+            }
+            receipt.run = accepted.run;
+            receipt.new += accepted.new;
+            receipt.known += accepted.known;
+            if sent == files.len() {
+                return Ok(receipt);
+            }
+        }
+    }
+
+    /// Sends the first of these files, as many as one request may have.
+    async fn send_part(
+        &self,
+        batch: &Batch,
+        files: &[&Input],
+        blob_dir: &str,
+    ) -> Result<(usize, Receipt)> {
+        let part = &files[..part_length(files)];
+        let contents = self.contents(part, blob_dir, batch.payload).await?;
+        let row_variant = meta_variant(&flag_meta(&self.args));
+
+        let mut items = Vec::new();
+        for (input, content) in part.iter().zip(contents) {
+            let file = File {
+                name: input.name.clone(),
+                size: input.size,
+                content,
+                ..File::default()
+            };
+            let mut item = Submitted {
+                id: input.id.clone(),
+                files: vec![file],
+                meta: input.meta.clone(),
+                priority: self.args.priority.unwrap_or(0),
+                delay_ms: self.args.delay.map_or(0, millis),
+                ..Submitted::default()
+            };
+            if batch.has_fingerprints {
+                item.fingerprint = input.fingerprint();
+            }
+            let keys = InputKeys {
+                source: Some(input.source),
+                identity: input.identity,
+                variant: matches!(input.origin, Origin::Row(_)).then(|| row_variant.clone()),
+            };
+            items.push(batch.complete(item, keys));
+        }
+
+        let submission = Submission {
+            run: batch.submission.clone(),
+            more: part.len() < files.len() || batch.stays_open,
+            items,
+        };
+        Ok((part.len(), self.send_submission(submission).await?))
+    }
+
+    /// Sends a submission, and repeats it without `remember` if the queue is of a version that refuses this member.
+    async fn send_submission(&self, mut submission: Submission) -> Result<Receipt> {
+        static EXPLAINED: Once = Once::new();
+
+        let request = ask::Submit(submission.clone());
+        match self.queue.ask_with_retries(&request).await {
+            Err(AskError::Refused(refusal)) if refusal.kind == RefusalKind::UnknownRemember => {}
+            reply => return Ok(reply?),
+        }
+        EXPLAINED.call_once(|| {
+            explain(
+                "the queue runs an earlier version, and forgets finished files after `retention`; \
+                 if this command is restarted after that time, the files are processed again",
+            );
+        });
+        for item in &mut submission.items {
+            item.remember = false;
+        }
+        let request = ask::Submit(submission);
+        Ok(self.queue.ask_with_retries(&request).await?)
+    }
+}
+
+/// How many of these files go into the next request.
+fn part_length(files: &[&Input]) -> usize {
+    let mut bytes = 0;
+    let fitting = files.iter().take(FILES_MAX).take_while(|input| {
+        let fits = bytes < REQUEST_BYTES;
+        if input.size <= INLINE_BYTES_MAX {
+            bytes += input.size as usize;
+        }
+        bytes += serde_json::to_vec(&input.meta).map_or(0, |meta| meta.len());
+        fits
+    });
+    fitting.count()
+}
+
+fn explain_partial_again(skipped_inputs: u64) {
+    let skipped = match skipped_inputs {
+        0 => "the stages before the changed ones".to_owned(),
+        files => count(files, "file"),
+    };
+    explain(&format!(
+        "the pipeline was changed, so --again recomputes only outdated results, and skips {skipped}. To rerun \
+         everything, repeat the command when it has finished, or use --from with the first stage"
+    ));
+}
+
+/// A name that no other call has.
+pub(super) fn unique_name() -> String {
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    format!("{:x}", now.as_micros())
+}
