@@ -56,7 +56,6 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
     let mut last = Item::for_run(&name);
     let may_inherit = submission.items.iter().all(allows_inheritance);
     for mut submitted in submission.items {
-        let again = submitted.again;
         let rerun = call.rerun_for(transaction, &submitted)?;
         let version = submitted.version.take();
         let mut item = fresh(submitted, &name, transaction.now);
@@ -74,7 +73,7 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
         if transaction.records.get(&key::item(&item.id))?.is_some() {
             receipt.known += 1;
             update_known(transaction, &item)?;
-            if let Some(again) = again {
+            if let Some(again) = rerun.again {
                 make_again(transaction, &item.id, again)?;
             }
             if !rerun.forced.is_empty() {

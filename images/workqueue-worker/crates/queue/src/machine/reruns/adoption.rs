@@ -8,10 +8,12 @@ use std::collections::btree_map::Entry;
 use anyhow::Result;
 
 use crate::id::{ItemId, RunName};
-use crate::item::Item;
+use crate::item::{Item, State};
 use crate::machine::Transaction;
 use crate::machine::collecting::group::{GroupId, remove_group};
 use crate::machine::collecting::parts::{Contribution, PartCache, PartsByRoot};
+use crate::machine::store::key;
+use crate::pipeline::Kind;
 
 /// Adds `root` and its results to the submission of `like`. Returns `false`, and changes nothing, if the
 /// results have expired.
@@ -87,9 +89,37 @@ pub(super) fn remove_items(
     for item in family.iter().rev() {
         transaction.remove(&item.id)?;
     }
-    if !family.is_empty() {
-        for number in transaction.summary.stage_numbers() {
-            remove_group(transaction.records, number, root)?;
+    if family.is_empty() {
+        return Ok(());
+    }
+
+    for number in transaction.summary.stage_numbers() {
+        remove_group(transaction.records, number, root)?;
+    }
+    await_steps_again(transaction, root)
+}
+
+/// An intermediate step of a `reduce` inherits the root of its last part, so the later `join` stages of that input wait
+/// for the step. Makes the groups of a removed input count those steps again.
+fn await_steps_again(transaction: &mut Transaction<'_>, root: &ItemId) -> Result<()> {
+    let layout = transaction.layout;
+    for (at, stage) in layout.pipeline.iter() {
+        let has_steps =
+            stage.collects_runs() && matches!(stage.kind, Kind::Gather { fan: Some(_), .. });
+        let mut later = layout.stages.gathers(at).iter();
+        if !has_steps || later.all(|it| layout.pipeline[*it].collects_runs()) {
+            continue;
+        }
+        for state in State::CANCELLABLE {
+            let [from, to] = key::all_items_in_state(layout.number(at), state);
+            for (_, id) in transaction.records.scan(&from, &to, usize::MAX)? {
+                let step = transaction.view().indexed_item(&id)?;
+                for group in GroupId::fed_by(layout, at, &step) {
+                    if group.scope == root.as_str() && group.awaits(&step) {
+                        group.enter(transaction.records)?;
+                    }
+                }
+            }
         }
     }
     Ok(())

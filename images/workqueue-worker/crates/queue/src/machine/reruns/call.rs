@@ -11,8 +11,8 @@ use crate::id::{ItemId, RunName};
 use crate::item::Item;
 use crate::machine::Transaction;
 use crate::machine::collecting::parts::PartCache;
-use crate::machine::message::{Submitted, Version};
-use crate::pipeline::StagePosition;
+use crate::machine::message::{Again, Submitted, Version};
+use crate::pipeline::{Kind, StagePosition};
 
 /// The state of one request that submits items.
 #[derive(Default)]
@@ -40,6 +40,8 @@ pub(crate) struct Rerun {
     pub(crate) joins: bool,
     /// Whether results are computed again although they are current.
     pub(crate) repeats: bool,
+    /// Which items of the input are restarted one by one.
+    pub(crate) again: Option<Again>,
     /// Whether the caller restarts items whose published files were deleted.
     pub(crate) restores_published: bool,
     /// The stages whose results are not reused.
@@ -67,6 +69,13 @@ impl Call {
             .as_ref()
             .and_then(|it| pipeline.position(it));
         let mut forced = from.map(|at| pipeline.stages_from(at)).unwrap_or_default();
+        let mut again = submitted.again;
+        // The item of a first stage that collects has no result of its own that could be restarted.
+        let collects = |at| matches!(pipeline[at].kind, Kind::Gather { .. });
+        if again == Some(Again::All) && pipeline.entries().any(collects) {
+            forced = pipeline.positions().collect();
+            again = None;
+        }
         let version = submitted.version.as_ref();
         if let Some(version) = version {
             forced.extend(self.invalidated_stages(transaction, &submitted.id, version)?);
@@ -74,6 +83,7 @@ impl Call {
         Ok(Rerun {
             joins: version.is_some_and(|it| it.joins),
             repeats: submitted.again.is_some() || !forced.is_empty(),
+            again,
             restores_published: version.is_some_and(|it| it.renews),
             forced,
         })

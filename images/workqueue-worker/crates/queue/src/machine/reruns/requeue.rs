@@ -94,7 +94,7 @@ pub(super) fn try_again(transaction: &mut Transaction<'_>, id: &ItemId) -> Resul
     }
     restart(transaction, stage, item.clone())?;
     if !siblings.is_empty() {
-        complete_entries(transaction, &item)?;
+        complete_entries(transaction, &item, &siblings)?;
     }
     for (at, sibling) in &siblings {
         transaction.leave_entered(*at, sibling)?;
@@ -114,6 +114,7 @@ fn reroute_input(transaction: &mut Transaction<'_>, root: &ItemId) -> Result<()>
     let rerun = Rerun {
         joins: false,
         repeats: true,
+        again: None,
         restores_published: false,
         forced: Vec::new(),
     };
@@ -215,7 +216,7 @@ pub(crate) fn make_again(
     let Some(known) = transaction.view().item(id)? else {
         return Ok(());
     };
-    let first_items = complete_entries(transaction, &known)?;
+    let first_items = complete_entries(transaction, &known, &[])?;
 
     let mut chosen = Vec::new();
     if again == Again::Outdated {
@@ -237,8 +238,13 @@ pub(crate) fn make_again(
     Ok(())
 }
 
-/// Gives a submitted item to the first stages that are new. Returns its items in the other first stages.
-fn complete_entries(transaction: &mut Transaction<'_>, known: &Item) -> Result<Vec<Item>> {
+/// Gives a submitted item to the first stages that are new, or whose items are among `withdrawn`. Returns its items in
+/// the other first stages.
+fn complete_entries(
+    transaction: &mut Transaction<'_>,
+    known: &Item,
+    withdrawn: &[(StagePosition, Item)],
+) -> Result<Vec<Item>> {
     let mut first_items = Vec::new();
     for (position, (stage, id)) in transaction.layout.entry_ids(known).into_iter().enumerate() {
         let mut item = Item {
@@ -246,7 +252,10 @@ fn complete_entries(transaction: &mut Transaction<'_>, known: &Item) -> Result<V
             files: known.files.clone(),
             ..known.follower()
         };
-        if position > 0 {
+        if let Some((_, earlier)) = withdrawn.iter().find(|(at, _)| *at == stage) {
+            // A `reduce` keeps the file as its part, and would count it twice if it came from another place.
+            item.place.clone_from(&earlier.place);
+        } else if position > 0 {
             item.place = place_below("", position);
         }
         match transaction.view().item(&item.id)? {
