@@ -1,6 +1,6 @@
 //! Takes the steps that [`decide`] chooses for a call of `submit`, its watcher or `make`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf, absolute};
 
 use anyhow::{Context, Result, bail};
@@ -29,6 +29,8 @@ pub(super) struct CallState {
     pub(super) call: Call,
     facts: Facts,
     pub(super) restarted: Restarted,
+    /// For the position of each input that a watcher has submitted before: the id that the input had then.
+    pub(super) previous_ids: BTreeMap<usize, ItemId>,
 }
 
 /// The steps that each front end takes in its own way.
@@ -109,6 +111,7 @@ impl Submitter {
                 ..Facts::default()
             },
             restarted: Restarted::default(),
+            previous_ids: BTreeMap::new(),
         }
     }
 
@@ -157,7 +160,10 @@ impl Submitter {
                     self.ensure_columns(&call.queue.pipeline, inputs)?;
                     let mut known = self.compare_with_known(inputs).await?;
                     self.restore_blobs(inputs, &mut known).await?;
-                    facts.before = Some(known);
+                    let previous_ids = &state.previous_ids;
+                    facts.note_lookup(known, |at| {
+                        previous_ids.get(&at).is_some_and(|id| *id != inputs[at].id)
+                    });
                 }
                 Step::Repair(batches) => {
                     for batch in &batches {

@@ -182,6 +182,11 @@ impl Watcher<'_> {
         };
         let mut call = self.submitter.new_call(setup.clone(), &inputs);
         let mut inputs = inputs.files;
+        for (index, input) in inputs.iter().enumerate() {
+            if let Some(id) = input.path().and_then(|path| self.files.previous_id(path)) {
+                call.previous_ids.insert(index, id.clone());
+            }
+        }
         if let Err(error) = self.submitter.advance(&mut call, &mut inputs).await {
             let failed = error.downcast_ref::<UploadFailed>().map(|it| &it.input);
             let input = inputs.iter().find(|input| Some(&input.id) == failed);

@@ -164,3 +164,32 @@ fn a_file_that_cannot_be_submitted_is_named_and_blocks_no_other() {
     assert!(log.contains("uploading in/refused"), "{log}");
     assert!(log.contains("too-long has too long a path"), "{log}");
 }
+
+#[test]
+fn a_file_that_is_put_back_gets_its_output_back_also_after_expiry_and_a_restart() {
+    let served = Served::new(&PIPELINE.replace("publish: out", "publish: out, replace: true"));
+    let _queue = served.start("run", "queue", &[]);
+    let [input, copy] = ["in/prices", "copy"].map(|name| served.dir.path(name));
+    served.dir.write("in/prices", "correct");
+    let mut watcher = watch(&served, &served.url());
+    until_copied(&served);
+
+    for restarts in [false, true] {
+        fs::rename(&input, &copy).unwrap();
+        served.dir.write("in/prices", "a mistake");
+        until_copied(&served);
+        if restarts {
+            drop(watcher);
+            wait::until("the items have expired", || {
+                served.ask(&["gc"]);
+                served.items().is_empty()
+            });
+            fs::rename(&copy, &input).unwrap();
+            watcher = watch(&served, &served.url());
+        } else {
+            fs::rename(&copy, &input).unwrap();
+        }
+        until_copied(&served);
+    }
+    drop(watcher);
+}

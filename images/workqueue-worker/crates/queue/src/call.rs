@@ -19,10 +19,10 @@ pub use self::restart::{Reason, Restart};
 pub use self::waiting::Awaited;
 use crate::id::RunName;
 
-/// What a front end does next. Each step names the member of [`Facts`] in which the front end notes the outcome.
+/// What a front end does next. Each step names the member or method of [`Facts`] with which the front end notes the outcome.
 #[derive(Debug)]
 pub enum Step {
-    /// Ask what the queue knows about the inputs, and upload those whose blobs are missing: `before`.
+    /// Ask what the queue knows about the inputs, and upload those whose blobs are missing: [`Facts::note_lookup`].
     LookUp,
     /// Send these batches, which restart the inputs that have failed for a missing blob: [`Facts::note_repair`].
     Repair(Vec<Batch>),

@@ -27,6 +27,8 @@ struct WatchedFile {
     version: FileStatus,
     unchanged_since: Instant,
     progress: Progress,
+    /// The id under which the file was last submitted before it changed.
+    previous_id: Option<ItemId>,
 }
 
 #[derive(Clone)]
@@ -72,16 +74,28 @@ impl WatchedFiles {
             version: found.status,
             unchanged_since: Instant::now(),
             progress: Progress::Pending,
+            previous_id: None,
         };
         let file = self.files.entry(found.path.clone()).or_insert_with(new);
         if file.version != found.status {
-            *file = new();
+            let earlier = std::mem::replace(file, new());
+            file.previous_id = match earlier.progress {
+                Progress::Submitted(item) => Some(item.id),
+                _ => earlier.previous_id,
+            };
         }
         file
     }
 
+    pub(super) fn previous_id(&self, path: &Path) -> Option<&ItemId> {
+        self.files.get(path)?.previous_id.as_ref()
+    }
+
     pub(super) fn set(&mut self, path: &Path, progress: Progress) {
         if let Some(file) = self.files.get_mut(path) {
+            if matches!(progress, Progress::Submitted(_)) {
+                file.previous_id = None;
+            }
             file.progress = progress;
         }
     }

@@ -91,6 +91,19 @@ pub struct KnownInput {
 // === impl Facts ===
 
 impl Facts {
+    /// Notes what the queue knew about the inputs. `has_changed` says whether a watcher has submitted another version of
+    /// an input, which the queue lacks a record of if an older binary has served it.
+    pub fn note_lookup(
+        &mut self,
+        mut known: Vec<KnownSubmission>,
+        has_changed: impl Fn(usize) -> bool,
+    ) {
+        for input in known.iter_mut().flat_map(|it| &mut it.inputs) {
+            input.is_superseded |= has_changed(input.index);
+        }
+        self.before = Some(known);
+    }
+
     /// Notes that the step `Repair` has restarted the failed inputs whose blobs were restored.
     pub fn note_repair(&mut self) {
         let known = self.before.iter_mut().flatten();
@@ -117,7 +130,7 @@ impl KnownSubmission {
             has_failed: item.dead > 0,
             is_outdated: item.outdated > 0,
             is_lost: item.replaced + item.cancelled > 0,
-            is_superseded: false,
+            is_superseded: item.superseded,
             is_restored: false,
             staleness: item.stale.first().map(|stale| stale.reason),
             blob: item.blob.map(Box::from),

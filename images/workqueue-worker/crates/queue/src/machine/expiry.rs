@@ -10,9 +10,9 @@ use super::Transaction;
 use super::collecting::group::{GroupId, remove_group};
 use super::message::{Changed, Reply};
 use super::reruns::cache::ReduceCache;
-use super::reruns::expired_sources;
 use super::reruns::versions::Versions;
-use super::store::{each, key, remembered};
+use super::reruns::{expired_sources, superseded};
+use super::store::{each, key, remembered, remove_each};
 use super::view::View;
 use crate::id::{ItemId, RunName};
 use crate::item::{Content, File, Group, Item, Run, State};
@@ -43,8 +43,10 @@ pub(super) fn forget_old(transaction: &mut Transaction<'_>, retention: Duration)
     // These steps read all records of their kinds, so only the last request takes them.
     if removed < FORGOTTEN_MAX {
         remembered::forget_unused(transaction.records, transaction.now)?;
+        superseded::forget_unknown(transaction.records)?;
         forget_old_submissions(transaction, before)?;
         forget_orphaned_groups(transaction)?;
+        forget_turns(transaction)?;
         forget_rerun_records(transaction, before)?;
     }
     Ok(Reply::Changed(Changed {
@@ -179,6 +181,18 @@ fn forget_old_submissions(transaction: &mut Transaction<'_>, before: WallMs) -> 
         }
     }
     Ok(())
+}
+
+/// In an idle queue, removes the turns that cancelled items have left.
+fn forget_turns(transaction: &mut Transaction<'_>) -> Result<()> {
+    if transaction
+        .summary
+        .stages()
+        .any(|(_, stage)| stage.unfinished() > 0)
+    {
+        return Ok(());
+    }
+    remove_each(transaction.records, key::FLOW, |_, _| Ok(true))
 }
 
 /// Removes the groups that an earlier pipeline has left, once their input or submission has expired.

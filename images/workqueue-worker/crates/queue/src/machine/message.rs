@@ -256,6 +256,9 @@ pub struct KnownItem {
     /// Results whose published files another item has overwritten, including those of `reduce` stages.
     #[serde(default)]
     pub replaced: u64,
+    /// Whether another version of the same input was submitted later, to a pipeline with `replace: true`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub superseded: bool,
     /// The `fingerprint` with which the item was last submitted.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub fingerprint: String,

@@ -30,5 +30,6 @@ mod replay;
 pub(super) mod requeue;
 mod reroute;
 mod reuse;
+pub(super) mod superseded;
 pub(super) mod versions;
 mod withdraw;

@@ -1,8 +1,10 @@
 mod byte_order;
 mod chaos;
+mod client;
 mod deps;
 mod edits;
 mod expiry;
+mod front_ends;
 mod order;
 mod random_edits;
 mod rare_edits;

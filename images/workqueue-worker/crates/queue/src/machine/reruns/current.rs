@@ -14,6 +14,7 @@ use super::call::Call;
 use super::expired_sources;
 use super::inheritance::Inheritance;
 use super::requeue::{make_again, try_again, why_not_renewable};
+use super::superseded::make_latest;
 use super::versions::Versions;
 use crate::id::ItemId;
 use crate::item::{Item, Origin, State};
@@ -47,6 +48,11 @@ impl Call {
                 variant: version.variant.clone(),
             });
             overtake_source(transaction, &version.source, item)?;
+            // The queue of `make` has no watcher, and would never remove these records.
+            let pipeline = &transaction.layout.pipeline;
+            if pipeline.stages.iter().any(Stage::replaces) && !pipeline.discards_unfinished {
+                make_latest(transaction.records, item, version)?;
+            }
         }
         if let Some(previous) =
             Versions::new(transaction.records).take_slot(&version.slot, &item.id)?

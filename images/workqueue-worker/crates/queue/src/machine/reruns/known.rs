@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 
 use super::cache::brief_results_of_run;
+use super::superseded::is_superseded;
 use crate::id::{self, ItemId, RunName};
 use crate::item::{Content, Item, State};
 use crate::machine::Transaction;
@@ -70,6 +71,9 @@ pub(crate) fn known(transaction: &mut Transaction<'_>, ids: &[ItemId]) -> Result
             fingerprint: item.fingerprint,
             ..own
         });
+    }
+    for item in &mut submitted {
+        item.superseded = is_superseded(transaction.records, &item.id)?;
     }
     if let Some(first) = submitted.first_mut() {
         first.warnings = warnings(transaction.view());

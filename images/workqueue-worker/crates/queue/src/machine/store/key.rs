@@ -147,6 +147,19 @@ pub(crate) fn source(source: &str) -> Vec<u8> {
     text(SLOT, &format!("\0{source}"))
 }
 
+/// Kind of the records of [`latest_version`] and [`superseded`]. Each has the id of an item.
+pub(crate) const VERSION_ORDER: u8 = b'c';
+
+/// The version that was last submitted for the input with this hash.
+pub(crate) fn latest_version(input: u64) -> Vec<u8> {
+    text(VERSION_ORDER, &format!("l{input:016x}"))
+}
+
+/// Exists while a submitted item is not the latest version of its input.
+pub(crate) fn superseded(id: &ItemId) -> Vec<u8> {
+    text(VERSION_ORDER, &format!("s{id}"))
+}
+
 /// Kind of the records of [`expired_source`].
 pub(crate) const EXPIRED_SOURCE: u8 = b'e';
 
@@ -248,9 +261,12 @@ pub(crate) fn busy(stage: StageNumber, key: &str) -> Vec<u8> {
     begin(b'k', stage, key.as_bytes())
 }
 
+/// Kind of the records of [`flow`].
+pub(crate) const FLOW: u8 = b'f';
+
 /// The last turn that an item with this key and priority got.
 pub(crate) fn flow(stage: StageNumber, key: &str, priority: u64) -> Vec<u8> {
-    begin(b'f', stage, format!("{priority}{key}").as_bytes())
+    begin(FLOW, stage, format!("{priority}{key}").as_bytes())
 }
 
 /// Kind of the records of [`group`].

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use super::client::Client;
 use super::*;
+use crate::call::Repeat;
 use crate::id::StageName;
 use crate::name::hash;
 use crate::pipeline::DepDigest;
@@ -16,7 +18,6 @@ pub(super) struct Project {
     pub(super) failing: Option<StageName>,
     /// The content of each stage's `deps`. A missing entry stands for 0.
     pub(super) deps: BTreeMap<StageName, u64>,
-    calls: usize,
 }
 
 /// A stage that publishes to a directory of its own.
@@ -58,7 +59,6 @@ impl Project {
             disk: BTreeMap::new(),
             failing: None,
             deps: BTreeMap::new(),
-            calls: 0,
         }
     }
 
@@ -89,8 +89,11 @@ impl Project {
         self.deps.get(&stage.name).copied().unwrap_or(0)
     }
 
-    fn ask<A: ask::Ask>(&mut self, request: A) -> A::Reply {
-        ask::FromReply::from_reply(self.bench.ask(request.into())).unwrap()
+    pub(super) fn ask<A: ask::Ask>(&mut self, request: A) -> A::Reply {
+        match self.bench.ask(request.into()) {
+            Reply::Refused(reason) => panic!("{reason}"),
+            reply => ask::FromReply::from_reply(reply).unwrap(),
+        }
     }
 
     pub(super) fn known(&mut self, ids: &[&str]) -> Vec<KnownItem> {
@@ -98,56 +101,11 @@ impl Project {
             .submitted
     }
 
-    /// Submits as `submit --wait` does, with one request for each input.
+    /// Submits as `submit --wait` does.
     pub(super) fn submit(&mut self, ids: &[&str], from: Option<&str>) {
-        self.bench.now += Duration::from_millis(10);
-        self.calls += 1;
-        let known = self.known(ids);
-        let is_current = |it: &KnownItem| it.run == known[0].run && it.outdated + it.replaced == 0;
-        let is_repetition = known.len() == ids.len() && known.iter().all(is_current) && {
-            // The submission may have expired.
-            let reply = self.bench.ask(ask::Run(known[0].run.clone()).into());
-            let run: Option<Run> = ask::FromReply::from_reply(reply);
-            run.is_some_and(|run| {
-                run.submitted == ids.len() as u64 && !run.superseded && run.cancelled == 0
-            })
-        };
-        let joins = !is_repetition
-            && self
-                .bench
-                .queue
-                .pipeline()
-                .stages
-                .iter()
-                .any(Stage::collects_runs);
-        for (at, id) in ids.iter().enumerate() {
-            let version = Version {
-                source: (*id).to_owned(),
-                series: "all".into(),
-                joins,
-                renews: true,
-                inherits: true,
-                input: (*id).to_owned(),
-                invalidates: Vec::from_iter(from.map(StageName::from)),
-                ..Version::default()
-            };
-            let item = Submitted {
-                version: Some(version),
-                again_from: from.map(StageName::from),
-                files: vec![File {
-                    size: hash(id),
-                    content: Content::Text((*id).to_owned()),
-                    ..file(id)
-                }],
-                ..submitted(id)
-            };
-            self.ask(ask::Submit(Submission {
-                run: format!("call-{}", self.calls).into(),
-                more: at + 1 < ids.len(),
-                items: vec![item],
-            }));
-        }
-        self.bench.agrees();
+        let ids = ids.iter().map(|&id| id.into()).collect();
+        let repeat = from.map_or(Repeat::Nothing, |stage| Repeat::From(stage.into()));
+        Client::renewing(self, ids, repeat).begin(self);
     }
 
     /// Runs the command of a leased item. The word `twice` makes two outputs, and `nothing` none.

@@ -15,7 +15,7 @@ const INPUTS: [&str; 4] = ["a,b", "a,b", "a,b,c", "b"];
 /// A further change before each call. The function edits the stages, and returns the actions that edit files.
 type ExtraEdit = fn(&mut [Stage], &mut Rng) -> Vec<String>;
 
-fn edit(stages: &mut Vec<Stage>, rng: &mut Rng) {
+pub(super) fn edit(stages: &mut Vec<Stage>, rng: &mut Rng) {
     let at = rng.below(stages.len());
     let name = stages[at].name.clone();
     let unused = Some(*rng.pick(&NAMES)).filter(|new| stages.iter().all(|it| it.name != *new));
@@ -227,7 +227,7 @@ fn check_year(seed: u64) {
     assert_eq!(keys, [""; 0]);
 }
 
-fn check_seeds(count: u64, check: fn(u64)) {
+pub(super) fn check_seeds(count: u64, check: fn(u64)) {
     let fails = |seed: &u64| std::panic::catch_unwind(|| check(*seed)).is_err();
     let failed_seeds: Vec<u64> = seeds(count).filter(fails).collect();
     assert_eq!(failed_seeds, [0; 0]);
