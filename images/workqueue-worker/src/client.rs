@@ -167,7 +167,7 @@ impl Client {
         let reply = self.call_any(request).await;
         *self.last_failure.lock() = reply.as_ref().err().map(ToString::to_string);
         match (reply?, without_usage) {
-            // The queue was replaced by an earlier version while the command was running.
+            // The queue was replaced by an older binary while the command was running.
             (Reply::Refused(reason), Some(request))
                 if RefusalKind::of(&reason) == RefusalKind::UnknownUsage =>
             {

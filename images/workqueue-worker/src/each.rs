@@ -6,7 +6,7 @@ mod joblog;
 mod own_edits;
 mod owners;
 mod plan;
-pub(crate) mod previous_runs;
+pub(crate) mod previous_calls;
 mod rows;
 
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ use queue::call::{Abilities, Call, CallRequest, FrontEnd, QueueSetup, Repeat};
 use queue::name::{decoded_path, encoded_path, hash};
 use queue::notify::{Event, Target};
 use queue::pipeline::{Pipeline, Retry, Run, Stage};
-use queue::{Content, File, Item, Outcome, RunName, Series};
+use queue::{Content, File, Item, Outcome, Series, SubmissionName};
 
 use self::joblog::JobLog;
 pub(crate) use self::own_edits::OwnEdits;
@@ -35,7 +35,7 @@ use crate::display::Display;
 use crate::failure::{is_retried, with_last_line};
 use crate::inputs::rows::Row;
 use crate::inputs::walk::FileFilter;
-use crate::protocol::outcome::RunOutcome;
+use crate::protocol::outcome::CallOutcome;
 use crate::rerun::named::not_written;
 use crate::rerun::outputs::OutputCheck;
 use crate::server::notify::{NotifyProxy, send_with_retries};
@@ -184,7 +184,7 @@ impl Each {
         let request = CallRequest {
             front_end: FrontEnd::Each,
             chosen_name: None,
-            unique_name: RunName::default(),
+            unique_name: SubmissionName::default(),
             series: Series::default(),
             repeat: if self.again {
                 Repeat::Again
@@ -263,9 +263,9 @@ impl Each {
     }
 
     /// Sends the notification that `--notify` requests.
-    pub(crate) async fn notify(&self, outcome: &RunOutcome, proxy: Option<&NotifyProxy>) {
+    pub(crate) async fn notify(&self, outcome: &CallOutcome, proxy: Option<&NotifyProxy>) {
         let Some(target) = &self.notify else { return };
-        let RunOutcome { done, dead, .. } = *outcome;
+        let CallOutcome { done, dead, .. } = *outcome;
         let input = self.input.to_string_lossy();
         let mut event = Event::of_submission(&input, done, dead, outcome.cancelled);
         event.text =

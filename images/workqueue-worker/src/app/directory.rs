@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use management::{Listener, Loaded};
 use parking_lot::Mutex;
 use queue::call::{self, Call, Conclusion, Facts, Plan, Restart, Step, decide};
-use queue::{Choice, Item, ItemId, Receipt, StageStatus, State, Submission, ask};
+use queue::{Choice, Item, ItemId, Receipt, StageStatus, State, Status, Submission, ask};
 use queue_store::QueueStore;
 use timestamps::WallMs;
 
@@ -21,13 +21,13 @@ use super::state_copy::StateCopy;
 use super::web_ui::RunWebUi;
 use crate::config::{Args, Config};
 use crate::display::{Counts, Display};
-use crate::each::previous_runs::{
+use crate::each::previous_calls::{
     command_since, compare_with_known, count_others, forget_others, name_crashing_items,
     obsolete_outputs, was_killed,
 };
 use crate::each::{Each, EachSource, OwnEdits, Planned};
 use crate::own_files::STATE_DIR;
-use crate::protocol::outcome::RunOutcome;
+use crate::protocol::outcome::CallOutcome;
 use crate::protocol::reply::AskError;
 use crate::rerun::outputs::OutputCheck;
 use crate::rerun::{self, obsolete::Examined};
@@ -318,7 +318,8 @@ impl Job for EachJob {
         self.each.display.finish();
         let check = std::mem::take(&mut *self.check.lock());
         check.report(broker, Some(&self.state)).await?;
-        let outcome = tally(broker, &self.files.lock())?;
+        let status = broker.ask(ask::Status).await?;
+        let outcome = outcome_of(&status, &self.files.lock())?;
         obsolete.settle(self.conclude(&outcome)?.pruning)?;
         Ok(0)
     }
@@ -439,7 +440,7 @@ impl EachJob {
         }
     }
 
-    fn conclude(&self, outcome: &RunOutcome) -> Result<Conclusion> {
+    fn conclude(&self, outcome: &CallOutcome) -> Result<Conclusion> {
         let facts = Facts {
             is_incomplete: self.each.has_unreadable(),
             ending: Some(call::Ending {
@@ -516,15 +517,18 @@ fn chunk_length(files: &[Planned]) -> usize {
 }
 
 /// The result of this call. The items are not read, because that could take longer than a shutdown may.
-fn tally(broker: &Broker, files: &Files) -> Result<RunOutcome> {
-    let status = broker.ask_blocking(ask::Status)?;
+fn tally(broker: &Broker, files: &Files) -> Result<CallOutcome> {
+    outcome_of(&broker.ask_blocking(ask::Status)?, files)
+}
+
+fn outcome_of(status: &Status, files: &Files) -> Result<CallOutcome> {
     let stage = status.stages.first().context("the queue has no stage")?;
     let dead = count(stage, &[State::Dead]);
     let cancelled = count(stage, &[State::Cancelled]).saturating_sub(files.cancelled_earlier);
     let others = (files.submitted + files.waiting).saturating_sub(dead + cancelled);
     // The queue may know a waiting file from an interrupted call.
     let left = others.min(count(stage, &UNFINISHED) + files.waiting);
-    Ok(RunOutcome {
+    Ok(CallOutcome {
         done: others - left,
         dead,
         cancelled,

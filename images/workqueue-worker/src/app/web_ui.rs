@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::{is_set_by_flag, serve_api};
 use crate::config::Args;
-use crate::protocol::outcome::RunOutcome;
+use crate::protocol::outcome::CallOutcome;
 use crate::server::api::Api;
 use crate::server::broker::Broker;
 use crate::storage::blobs::Blobs;
@@ -22,7 +22,7 @@ const OUTCOME_DELIVERY_TIMEOUT: Duration = Duration::from_millis(100);
 /// A page on which people can follow a run.
 pub(super) struct RunWebUi {
     pub(super) listener: Arc<Listener>,
-    outcome: watch::Sender<Option<RunOutcome>>,
+    outcome: watch::Sender<Option<CallOutcome>>,
 }
 
 impl RunWebUi {
@@ -61,7 +61,7 @@ impl RunWebUi {
     }
 
     /// Sends the result of the run to all open pages. Must be called before the process begins to stop.
-    pub(super) fn end(&self, outcome: RunOutcome) {
+    pub(super) fn end(&self, outcome: CallOutcome) {
         self.outcome.send_replace(Some(outcome));
         // Each page has a request that waits for the result and has a receiver. One more is in the API. As
         // soon as a request has the result, the process does not exit before the response is sent.

@@ -250,7 +250,10 @@ impl Submitter {
             known,
         };
         for name in &awaited.submissions {
-            let reply = self.queue.ask_with_retries(&ask::Run(name.clone())).await;
+            let reply = self
+                .queue
+                .ask_with_retries(&ask::SubmissionStatus(name.clone()))
+                .await;
             ending
                 .awaited
                 .extend(unless_refused(reply)?.map(|status| (name.clone(), status)));

@@ -1,6 +1,6 @@
 //! The checksum at the end of a file of `export`.
 //!
-//! The checksum is a line behind the records. Earlier versions stop reading before this line, so they import such a
+//! The checksum is a line behind the records. Older binaries stop reading before this line, so they import such a
 //! file too. Their own files have no checksum.
 
 use std::io::{Read, Write};
@@ -50,7 +50,7 @@ mod tests {
     use super::{verify, write};
     use queue_store::export;
 
-    /// A file of an earlier version with one record.
+    /// A file of an older binary with one record.
     const OLD_FILE: &[u8] = b"workqueue-worker export 1\n\0\0\0\x03\0\0\0\x05keyvalue\
                               \xff\xff\xff\xff\0\0\0\0\0\0\0\x01";
 

@@ -50,7 +50,7 @@ impl QueueCommand {
         let leftovers = match reply {
             Err(AskError::Refused(refusal)) if refusal.kind == RefusalKind::UnknownMethod => {
                 bail!(
-                    "the queue runs an earlier version, which cannot list what `gc` would remove; \
+                    "the queue runs an older binary, which cannot list what `gc` would remove; \
                  nothing was removed"
                 )
             }
@@ -75,7 +75,7 @@ impl QueueCommand {
         ));
         if leftovers.unclear_blobs > 0 {
             self.explain(&format!(
-                "`gc` would keep {} that an earlier version may have left, or that may belong to \
+                "`gc` would keep {} that an older binary may have left, or that may belong to \
                  another queue or program; if you know that they are not needed, remove them with \
                  the tools of the store",
                 count(leftovers.unclear_blobs, "object")

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use queue::call::KnownSubmission;
-use queue::{Choice, IDS_MAX, ItemId, KnownItem, RunName, ask};
+use queue::{Choice, IDS_MAX, ItemId, KnownItem, SubmissionName, ask};
 
 use super::Submitter;
 use super::inputs::{Input, Origin};
@@ -54,7 +54,7 @@ impl Submitter {
         inputs: &[Input],
         mut visit: impl FnMut(usize, &KnownItem),
     ) -> Result<Vec<KnownSubmission>> {
-        let mut by_name: BTreeMap<RunName, KnownSubmission> = BTreeMap::new();
+        let mut by_name: BTreeMap<SubmissionName, KnownSubmission> = BTreeMap::new();
         for (number, some) in inputs.chunks(IDS_MAX).enumerate() {
             let ids = some.iter().map(|input| &input.id);
             let Some(known) = self.queue.known(ids.clone().cloned().collect()).await? else {
@@ -79,7 +79,7 @@ impl Submitter {
             known.name = name;
             if !known.has_expired() {
                 // A submission is forgotten when all of it ended long ago.
-                let request = ask::Run(known.name.clone());
+                let request = ask::SubmissionStatus(known.name.clone());
                 match unless_refused(self.queue.ask_with_retries(&request).await)? {
                     Some(status) => known.status = status,
                     None => continue,
@@ -122,7 +122,7 @@ impl Submitter {
     /// The names of the inputs of which a submission has another version.
     pub(super) async fn changed_inputs(
         &self,
-        submission: RunName,
+        submission: SubmissionName,
         inputs: &[Input],
     ) -> Result<Vec<String>> {
         let ids: BTreeSet<&ItemId> = inputs.iter().map(|input| &input.id).collect();

@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use queue::call::{CallResult, Pruning};
 use queue::pipeline::Pipeline;
-use queue::{Choice, ItemId, PublishedFile, RunName, ask, meta_variant};
+use queue::{Choice, ItemId, PublishedFile, SubmissionName, ask, meta_variant};
 use tokio::sync::Mutex;
 
 use self::dep_changes::DepChanges;
@@ -185,7 +185,7 @@ impl Make {
     async fn check_outputs(
         &self,
         broker: &Broker,
-        runs: &[RunName],
+        runs: &[SubmissionName],
     ) -> Result<Option<OutputCheck>> {
         let mut check = OutputCheck::default();
         let scope = Scope::new(&self.inputs.files, runs);

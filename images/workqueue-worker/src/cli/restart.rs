@@ -6,7 +6,7 @@ use anyhow::Result;
 use queue::call::{Reason, Restart};
 use queue::name::hash;
 use queue::pipeline::{Pipeline, Stage};
-use queue::{Choice, Item, RunName, ask};
+use queue::{Choice, Item, SubmissionName, ask};
 
 use super::Submitter;
 use super::inputs::Input;
@@ -21,7 +21,7 @@ pub(super) struct Scope {
     /// Hashes of the ids of the inputs.
     inputs: HashSet<u64>,
     /// The submissions whose `reduce` results belong to the call.
-    submissions: Vec<RunName>,
+    submissions: Vec<SubmissionName>,
 }
 
 /// The items that were started again.
@@ -38,7 +38,7 @@ pub(super) struct Restarted {
 impl Scope {
     pub(super) fn new<'a>(
         inputs: impl IntoIterator<Item = &'a Input>,
-        submissions: &[RunName],
+        submissions: &[SubmissionName],
     ) -> Self {
         Self {
             inputs: inputs.into_iter().map(|input| hash(&input.id)).collect(),
@@ -114,9 +114,9 @@ impl Submitter {
         &self,
         pipeline: &Pipeline,
         inputs: &[Input],
-        submissions: &[RunName],
+        submissions: &[SubmissionName],
     ) -> Result<()> {
-        if pipeline.stages.iter().any(Stage::collects_runs) {
+        if pipeline.stages.iter().any(Stage::is_reduce) {
             self.cancel_other_submissions(submissions).await?;
         }
         let scope = Scope::new(inputs, submissions);
@@ -124,10 +124,10 @@ impl Submitter {
     }
 
     /// Keeps the `reduce` stages of earlier calls from running when the inputs that they share with this call are done.
-    async fn cancel_other_submissions(&self, awaited: &[RunName]) -> Result<()> {
+    async fn cancel_other_submissions(&self, awaited: &[SubmissionName]) -> Result<()> {
         let mut after = None;
         loop {
-            let list = self.queue.client.ask(ask::Runs(after)).await?;
+            let list = self.queue.client.ask(ask::Submissions(after)).await?;
             for other in list.submissions {
                 let has_ended = !other.run.open && other.run.left + other.run.dead == 0;
                 if has_ended || awaited.contains(&other.name) {

@@ -125,7 +125,7 @@ impl Scaler {
 
     async fn needed_workers(&self) -> Result<u64> {
         let mut reply = self.queue.ask(ask::Scale(self.query.clone())).await;
-        // Queues of earlier versions have no `/scale`, but their status has the same numbers.
+        // Older queues have no `/scale`, but their status has the same numbers.
         if let Err(AskError::Refused(_)) = reply
             && let Some(status) = unless_refused(self.queue.ask(ask::Status).await)?
         {

@@ -60,7 +60,7 @@ impl Submitter {
         Ok(receipt)
     }
 
-    /// Prints a note about known files if the queue runs an earlier version, which cannot list or repeat them.
+    /// Prints a note about known files if the queue runs an older binary, which cannot list or repeat them.
     async fn explain_unlisted(&self, files: u64) -> Result<()> {
         if self.queue.known(Vec::new()).await?.is_some() {
             return Ok(());
@@ -68,11 +68,11 @@ impl Submitter {
         let files = count(files, "file");
         ensure!(
             !self.args.again,
-            "not processed again: {files}, because the queue runs an earlier version without \
+            "not processed again: {files}, because the queue runs an older binary without \
              --again; upgrade the queue, or change the files, for example with `touch`"
         );
         explain(&format!(
-            "submitted before: {files}. The queue runs an earlier version, so --wait neither waits \
+            "submitted before: {files}. The queue runs an older binary, so --wait neither waits \
              for these files nor counts them"
         ));
         Ok(())
@@ -80,11 +80,11 @@ impl Submitter {
 
     /// Fails if the queue has lost files between two requests of this call, as a queue on Redis can in a failover.
     async fn ensure_kept(&self, receipt: &Receipt) -> Result<()> {
-        let request = ask::Run(receipt.run.clone());
+        let request = ask::SubmissionStatus(receipt.run.clone());
         let Some(run) = unless_refused(self.queue.ask_with_retries(&request).await)? else {
             return Ok(());
         };
-        // Queues of earlier versions do not count submitted files.
+        // Older queues do not count submitted files.
         ensure!(
             run.submitted == 0 || run.submitted >= receipt.new,
             "the queue has accepted {} files and has only {} of them, because its store has lost \
@@ -174,7 +174,7 @@ impl Submitter {
         Ok((part.len(), self.send_submission(submission).await?))
     }
 
-    /// Sends a submission, and repeats it without `remember` if the queue is of a version that refuses this member.
+    /// Sends a submission, and repeats it without `remember` if the queue is so old that it refuses this member.
     async fn send_submission(&self, mut submission: Submission) -> Result<Receipt> {
         static EXPLAINED: Once = Once::new();
 
@@ -185,7 +185,7 @@ impl Submitter {
         }
         EXPLAINED.call_once(|| {
             explain(
-                "the queue runs an earlier version, and forgets finished files after `retention`; \
+                "the queue runs an older binary, and forgets finished files after `retention`; \
                  if this command is restarted after that time, the files are processed again",
             );
         });

@@ -29,7 +29,7 @@ impl Submitter {
         } else {
             ensure!(
                 !self.args.include_unrecorded,
-                "nothing was submitted, because the queue runs an earlier version without --include-unrecorded; upgrade the queue"
+                "nothing was submitted, because the queue runs an older binary without --include-unrecorded; upgrade the queue"
             );
         }
         if self.args.paths.len() > 1 && !files.is_empty() {

@@ -7,7 +7,9 @@ use anyhow::Result;
 use queue::ask::Ask;
 use queue::call::Awaited;
 use queue::notify::{Event, Target};
-use queue::{Choice, IDS_MAX, Item, ItemId, KnownItem, RunName, State, Status, UNBLOCK, ask};
+use queue::{
+    Choice, IDS_MAX, Item, ItemId, KnownItem, State, Status, SubmissionName, UNBLOCK, ask,
+};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
@@ -16,7 +18,7 @@ use super::{FINDING, POLL_INTERVAL, QueueCommand, TIMED_OUT};
 use crate::config::WaitArgs;
 use crate::failure::{name_of, with_last_line};
 use crate::print::explain;
-use crate::protocol::outcome::RunOutcome;
+use crate::protocol::outcome::CallOutcome;
 use crate::protocol::reply::{AskError, ReplyTo, unless_refused};
 use crate::protocol::source::RETRY;
 use crate::rerun::requests::{Queue, for_each};
@@ -35,7 +37,7 @@ const NAMED_FAILURES_MAX: usize = 5;
 #[derive(Default)]
 pub(super) struct AwaitedItems {
     /// All items of these submissions are awaited.
-    pub(super) submissions: Vec<RunName>,
+    pub(super) submissions: Vec<SubmissionName>,
     /// Ids of files that were submitted among many others.
     files: Vec<ItemId>,
     /// Some files of this call are missing in the submission, so it stays open. Only the others are
@@ -46,10 +48,10 @@ pub(super) struct AwaitedItems {
 /// Number of awaited items in each state.
 #[derive(Default)]
 pub(super) struct Tally {
-    pub(super) items: RunOutcome,
+    pub(super) items: CallOutcome,
     pub(super) unrouted: u64,
     /// Name of a submission to which more items may be added.
-    open: Option<RunName>,
+    open: Option<SubmissionName>,
     /// Whether an edit of the pipeline has cancelled a `reduce` of the first awaited submission.
     pub(super) lacks_reduce: bool,
 }
@@ -76,7 +78,7 @@ impl QueueCommand {
     pub(super) async fn wait(&self, args: &WaitArgs) -> Result<u8> {
         let run = args.run.clone();
         // A queue that cannot be reached at first is an error. Later the command waits for its return.
-        self.client.ask(ask::Run(run.clone())).await?;
+        self.client.ask(ask::SubmissionStatus(run.clone())).await?;
         let awaited = AwaitedItems {
             submissions: vec![run],
             ..AwaitedItems::default()
@@ -161,7 +163,7 @@ impl QueueCommand {
     /// Prints the first dead-lettered items with the cause of each, and the stages that wait for them.
     async fn name_failed_items(&self, awaited: &AwaitedItems) -> Result<()> {
         let files: BTreeSet<&ItemId> = awaited.files.iter().collect();
-        let mut runs: Vec<Option<RunName>> =
+        let mut runs: Vec<Option<SubmissionName>> =
             awaited.submissions.iter().cloned().map(Some).collect();
         if !files.is_empty() {
             // These files can belong to any submission.
@@ -218,7 +220,10 @@ impl QueueCommand {
 
     /// Sends the notification that `submit --notify` requests.
     async fn notify(&self, target: &Target, awaited: &AwaitedItems, tally: &Tally) {
-        let run = awaited.submissions.first().map_or("", RunName::as_str);
+        let run = awaited
+            .submissions
+            .first()
+            .map_or("", SubmissionName::as_str);
         let items = &tally.items;
         let event = Event::of_submission(run, items.done, items.dead, items.cancelled);
         if let Err(error) = send_with_retries(target, &event, self.notify_proxy.as_ref()).await {
@@ -244,7 +249,7 @@ impl QueueCommand {
     pub(super) async fn tally(&self, awaited: &AwaitedItems) -> Result<Tally> {
         let mut tally = Tally::default();
         for name in &awaited.submissions {
-            let request = ask::Run(name.clone());
+            let request = ask::SubmissionStatus(name.clone());
             let run = self.ask_with_retries(&request).await?;
             tally.items.done += run.done;
             tally.items.dead += run.dead;
@@ -267,7 +272,7 @@ impl QueueCommand {
         Ok(tally)
     }
 
-    /// Queries the progress of submitted files. Returns `None` for queues of earlier versions, which lack this request.
+    /// Queries the progress of submitted files. Returns `None` for older queues, which lack this request.
     pub(super) async fn known(&self, ids: Vec<ItemId>) -> Result<Option<Vec<KnownItem>>> {
         let reply = self.ask_with_retries(&ask::Known(ids)).await;
         Ok(unless_refused(reply)?.map(|known| known.submitted))

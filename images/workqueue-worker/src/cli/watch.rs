@@ -262,7 +262,7 @@ impl Watcher<'_> {
 
     /// Warns once of each `reduce` whose result replaces the previous one.
     fn warn_of_reports(&mut self, pipeline: &Pipeline) {
-        for (at, stage) in pipeline.iter().filter(|(_, stage)| stage.collects_runs()) {
+        for (at, stage) in pipeline.iter().filter(|(_, stage)| stage.is_reduce()) {
             let replaces = pipeline
                 .stages_from(at)
                 .into_iter()

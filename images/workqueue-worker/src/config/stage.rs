@@ -225,7 +225,7 @@ fn publish_target(field: &Field<'_>) -> Result<(String, Option<Bucket>), ConfigE
             bucket::URLS
         )));
     }
-    // A worker of an earlier version fails to create this directory, and its message says what to do.
+    // An older worker fails to create this directory, and its message says what to do.
     let dir = format!("/dev/null/upgrade this worker to publish to {url}");
     let bucket = Bucket {
         url,

@@ -27,7 +27,7 @@ pub(super) struct JobLog {
     /// `parallel --resume-failed`.
     numbers: BTreeMap<u64, u64>,
     last_number: u64,
-    /// Logs of earlier versions have only the columns of GNU parallel.
+    /// Logs of older binaries have only the columns of GNU parallel.
     has_usage: bool,
 }
 

@@ -30,7 +30,7 @@ use super::{Ended, Local, NotStarted, Spawn, end_idle_supervisors, spawn_request
 const ENDING: [u8; 2] = [0, 2];
 /// Longest text after [`ENDING`].
 const REASON_BYTES_MAX: u64 = 4096;
-/// Pause after a command could not be started. Workers of earlier versions would try again at once.
+/// Pause after a command could not be started. Older workers would try again at once.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs commands for workers.

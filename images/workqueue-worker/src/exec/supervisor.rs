@@ -243,7 +243,7 @@ impl Supervisor {
             let _ = writeln!(stderr, "\n{}", prompt::EXPLANATION);
         }
         if !is_persistent && let Ok(text) = serde_json::to_vec(&self.exit_report(&ended)) {
-            // A worker of an earlier version cannot read it.
+            // An older worker cannot read it.
             let _ = control.write_all(&text);
         }
         SupervisorEvent::Ended {

@@ -7,7 +7,7 @@ use queue::pipeline::Pipeline;
 use queue::{
     Adoption, Beat, CauseList, Changed, Checked, Choice, Claim, Collected, Failure, Held, Item,
     Known, Leftovers, Outcome, Page, Pause, Published, PublishedQuery, Receipt, Report, Request,
-    Run, RunList, Scale, ScaleQuery, Status, Submission,
+    Scale, ScaleQuery, Status, Submission, SubmissionList, SubmissionStatus,
 };
 
 use serde_json::{Error, Value};
@@ -21,7 +21,7 @@ use crate::protocol::tokens::Scope;
 mod tests;
 
 /// An HTTP call, whose handler makes the request to the queue that the call stands for.
-pub(crate) type Call = management::calls::Call<Scope, fn(&Received) -> Result<Request, Error>>;
+pub(crate) type Endpoint = management::calls::Call<Scope, fn(&Received) -> Result<Request, Error>>;
 
 /// Header with the queue for which a request is meant. After a crash, another queue may get the address of an owner.
 pub(crate) const QUEUE_HEADER: &str = "wq-queue";
@@ -34,7 +34,7 @@ pub(crate) const BUCKETS: &str = "buckets";
 /// Start of the keys of submitted files. Workers write all other blobs.
 pub(crate) const SUBMITTED: &str = "submitted/";
 
-/// Makes [`CALLS`] for the server and [`sent`] for clients from the same rows.
+/// Makes [`ENDPOINTS`] for the server and [`sent`] for clients from the same rows.
 ///
 /// - `name` is the part of the path that the braces stand for.
 /// - `takes` has the [`Encoding`] of the arguments, and names them.
@@ -53,8 +53,8 @@ macro_rules! calls {
         gives: $gives:ty,
     })+) => {
         /// All calls, for the server and its OpenAPI document.
-        pub(crate) const CALLS: &[Call] = &[$(
-            Call::$method($path, Scope::$scope, $about, |_received| {
+        pub(crate) const ENDPOINTS: &[Endpoint] = &[$(
+            Endpoint::$method($path, Scope::$scope, $about, |_received| {
                 $(let $name = _received.name.as_str().into();)?
                 $(let $($arguments)+ = <$encoding>::read(_received)?;)?
                 Ok($($request)+)
@@ -136,15 +136,15 @@ calls! {
     get "/v1/runs" {
         about: "The 50 latest submissions, unfinished ones first",
         scope: Submit,
-        request: (Request::Runs(None)),
-        gives: RunList,
+        request: (Request::Submissions(None)),
+        gives: SubmissionList,
     }
     get "/v1/runs/{run}" {
         about: "Number of items of a submission in each state",
         scope: Submit,
         name: run,
-        request: (Request::Run(run)),
-        gives: Run,
+        request: (Request::SubmissionStatus(run)),
+        gives: SubmissionStatus,
     }
     post "/v1/known" {
         about: "Progress of submitted items, with all items that came from them",

@@ -26,7 +26,8 @@ use futures_util::stream;
 use management::secret::redact_text;
 use management::{Peer, Problem, Slot, refuse_browsers};
 use queue::{
-    CauseList, Checked, Content, Reply, Request, RunList, StageStatus, Submission, UnusedEdit, ask,
+    CauseList, Checked, Content, Reply, Request, StageStatus, Submission, SubmissionList,
+    UnusedEdit, ask,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -35,8 +36,10 @@ use tokio::sync::watch;
 
 use crate::inputs::deps::DepsError;
 use crate::protocol::blobs::{BlobExists, BlobKeys, call_of};
-use crate::protocol::calls::{CALLS, Call, INCLUDE_HEADER, QUEUE_HEADER, Received, SUBMITTED};
-use crate::protocol::outcome::RunOutcome;
+use crate::protocol::calls::{
+    ENDPOINTS, Endpoint, INCLUDE_HEADER, QUEUE_HEADER, Received, SUBMITTED,
+};
+use crate::protocol::outcome::CallOutcome;
 use crate::protocol::refusal::REJECTED_CREDENTIALS_CODE;
 use crate::protocol::reply::{Outage, Unavailable};
 use crate::protocol::tokens::{Scope, Tokens};
@@ -49,7 +52,7 @@ const LOG_TARGET: &str = "workqueue_worker::api";
 /// that were found so far.
 const CAUSES_WITHIN: Duration = Duration::from_millis(500);
 /// Submissions in one response.
-const RUNS_LISTED_MAX: usize = 50;
+const SUBMISSIONS_LISTED_MAX: usize = 50;
 
 /// The queue, as its HTTP API uses it.
 pub(crate) struct Api {
@@ -64,7 +67,7 @@ pub(crate) struct Api {
     /// Time after which finished items are removed, in milliseconds.
     pub(crate) retention: Duration,
     /// The result of `run --each`, as soon as it has ended. Other queues do not end.
-    pub(crate) outcome: Option<watch::Receiver<Option<RunOutcome>>>,
+    pub(crate) outcome: Option<watch::Receiver<Option<CallOutcome>>>,
 }
 
 /// Permissions of the token of a request.
@@ -80,7 +83,7 @@ struct Access {
 #[derive(JsonSchema, Serialize)]
 struct LastState {
     #[serde(flatten)]
-    outcome: RunOutcome,
+    outcome: CallOutcome,
     /// The stage of the run, as in `/v1/status`.
     stages: Vec<StageStatus>,
     /// Why files failed, as in `/v1/causes`.
@@ -127,7 +130,7 @@ impl Api {
 
     async fn call(
         &self,
-        call: &Call,
+        call: &Endpoint,
         headers: &HeaderMap,
         received: Received,
     ) -> Result<Response, Problem> {
@@ -166,7 +169,7 @@ impl Api {
                 .map(Reply::Leftovers),
             Request::Check => self.check().await.map(Reply::Checked),
             Request::Causes => self.causes().await.map(Reply::Causes),
-            Request::Runs(_) => self.latest_runs().await.map(Reply::Runs),
+            Request::Submissions(_) => self.latest_submissions().await.map(Reply::Submissions),
             request => self.broker.relay(request).await.map_err(Into::into),
         };
         match reply {
@@ -295,21 +298,21 @@ impl Api {
     }
 
     /// Lists the latest submissions, unfinished ones first.
-    async fn latest_runs(&self) -> Result<RunList> {
+    async fn latest_submissions(&self) -> Result<SubmissionList> {
         let mut submissions = Vec::new();
         let mut after = None;
         loop {
-            let part = self.broker.ask(ask::Runs(after)).await?;
+            let part = self.broker.ask(ask::Submissions(after)).await?;
             submissions.extend(part.submissions);
             submissions.sort_by_key(|it| {
                 let is_finished = !it.run.open && it.run.left == 0;
                 (is_finished, std::cmp::Reverse(it.run.created_at))
             });
-            submissions.truncate(RUNS_LISTED_MAX);
+            submissions.truncate(SUBMISSIONS_LISTED_MAX);
 
             after = part.next;
             if after.is_none() {
-                return Ok(RunList {
+                return Ok(SubmissionList {
                     submissions,
                     next: None,
                 });
@@ -413,7 +416,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
     }
 
     let budget = Arc::new(bodies::Budget::new(management::memory_bytes()));
-    for call in CALLS {
+    for call in ENDPOINTS {
         let budget = Arc::clone(&budget);
         let handler = move |State(api): State<Arc<Api>>,
                             Extension(slot): Extension<Slot>,

@@ -1,7 +1,7 @@
 //! Stores blobs in an object store or a directory. Blobs are files that are too large for the record of an item.
 //!
 //! Other programs may use the same bucket or directory. So each queue has a directory of its own below the configured
-//! URL, `workqueue-blobs/ID`, and removes nothing elsewhere. There is one exception: earlier versions wrote
+//! URL, `workqueue-blobs/ID`, and removes nothing elsewhere. There is one exception: older binaries wrote
 //! directly below the URL. Such a blob is removed if a record of the queue has named it. An imported queue also reads
 //! the directories of its originals; [`inheritance`] says when it may remove blobs there.
 
@@ -82,13 +82,13 @@ struct QueueDir {
     /// The directories of the queues from which this one was imported, the latest first.
     inherited: Vec<Key>,
     imported_at: Option<SystemTime>,
-    /// Blobs of an earlier version, if it has served this queue.
+    /// Blobs of an older binary, if it has served this queue.
     earlier: Option<Arc<LegacyBlobs>>,
 }
 
-/// Blobs that an earlier version has stored directly below the configured URL.
+/// Blobs that an older binary has stored directly below the configured URL.
 struct LegacyBlobs {
-    /// When the earlier version was replaced. Objects that are newer belong to other programs.
+    /// When the older binary was replaced. Objects that are newer belong to other programs.
     until: SystemTime,
     /// Whether the configuration still names the same store. Another store has no blobs of this queue.
     is_same_store: bool,
@@ -199,7 +199,7 @@ impl Blobs {
         objects
     }
 
-    /// The objects that a blob may have in the queue's directories. Long names are shortened, but earlier versions
+    /// The objects that a blob may have in the queue's directories. Long names are shortened, but older binaries
     /// have not done that.
     fn objects_in_dirs(&self, key: &str) -> Vec<Key> {
         let mut objects = Vec::new();
@@ -219,7 +219,7 @@ impl Blobs {
         requests.buffered(LOOKUPS_MAX).try_collect().await
     }
 
-    /// Whether a blob may be directly below the configured URL. Earlier versions have stored blobs there, and so do
+    /// Whether a blob may be directly below the configured URL. Older binaries have stored blobs there, and so do
     /// programs that submit an object by its key.
     fn may_be_shared(&self, key: &str) -> bool {
         let is_of_queue = key.trim_start_matches('/').starts_with(QUEUES_DIR);

@@ -147,7 +147,7 @@ fn worker_and_commands_work_with_an_old_queue() {
     for arguments in [&["submit", "--again", "in"][..], &["gc", "--dry-run"]] {
         let output = ask(arguments);
         let message = String::from_utf8_lossy(&output.stderr);
-        assert!(message.contains("runs an earlier version"), "{message}");
+        assert!(message.contains("runs an older binary"), "{message}");
         assert_eq!(output.status.code(), Some(1));
     }
 }

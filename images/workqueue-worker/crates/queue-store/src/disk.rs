@@ -28,7 +28,7 @@ use crate::file_names::{DATABASE_FILE, LOCK_FILE, LOG_FILE};
 use crate::wal::{Changes, Wal};
 
 const LOG_TARGET: &str = "workqueue_worker::store::disk";
-/// Version of the format. It changes when earlier versions could not read the file.
+/// Version of the format. It changes when older binaries could not read the file.
 const FORMAT: &[u8] = b"2";
 /// Largest size of the log. The start of the queue and each commit take longer with a longer log.
 const LOG_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -245,7 +245,7 @@ impl QueueStore {
         Some(prefix.as_bytes().escape_ascii().to_string())
     }
 
-    /// Whether the owner has stored its settings on the Redis server. Earlier versions do not.
+    /// Whether the owner has stored its settings on the Redis server. Older binaries do not.
     #[must_use]
     pub fn knows_settings_of_owner(&self) -> bool {
         let shared = self.redis.as_ref();

@@ -17,7 +17,7 @@ pub use self::plan::{Batch, InputKeys, Payload, Plan};
 pub use self::request::{Abilities, Call, CallRequest, FrontEnd, QueueSetup, Refusal, Repeat};
 pub use self::restart::{Reason, Restart};
 pub use self::waiting::Awaited;
-use crate::id::RunName;
+use crate::id::SubmissionName;
 
 /// What a front end does next. Each step names the member or method of [`Facts`] with which the front end notes the outcome.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub enum Step {
     /// Send these batches, which restart the inputs that have failed for a missing blob: [`Facts::note_repair`].
     Repair(Vec<Batch>),
     /// Look for inputs of which this interrupted submission has another version: `changed_inputs`.
-    FindChangedInputs(RunName),
+    FindChangedInputs(SubmissionName),
     /// Send the batches of this plan: `receipt`.
     Submit(Plan),
     /// Ask what the queue knows about the inputs now: `after`.

@@ -12,7 +12,7 @@
 
 mod text;
 
-pub use self::text::{Digest, ItemId, RunName, Series, StageName, Variant, WorkerName};
+pub use self::text::{Digest, ItemId, Series, StageName, SubmissionName, Variant, WorkerName};
 use crate::name::hash;
 
 /// Longest id of a submitted item in bytes.
@@ -145,7 +145,7 @@ pub(crate) fn first_step(id: &str) -> &str {
 }
 
 /// The id that an item below the submission `from` would have below `to`.
-pub(crate) fn moved(id: &ItemId, from: &RunName, to: &RunName) -> Option<ItemId> {
+pub(crate) fn moved(id: &ItemId, from: &SubmissionName, to: &SubmissionName) -> Option<ItemId> {
     Some(below(to, id.strip_prefix(&prefix_below(from))?))
 }
 

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
-use crate::id::{self, ItemId, RunName, Series, StageName, Variant, WorkerName};
+use crate::id::{self, ItemId, Series, StageName, SubmissionName, Variant, WorkerName};
 use crate::list::{Element, List};
 
 /// Metadata of an item or a file: names with any JSON values.
@@ -76,11 +76,11 @@ pub struct Item {
     /// Name of the stage.
     pub stage: StageName,
     /// Name of the submission to which the item belongs.
-    pub run: RunName,
+    pub run: SubmissionName,
     /// Earlier submissions that named the same input while it was unfinished. They count the item
     /// too, and their `reduce` stages get its results.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub shared_with: Vec<RunName>,
+    pub shared_with: Vec<SubmissionName>,
     /// Id of the submitted item from which this item came.
     pub root: ItemId,
     /// Default name of the output if the item has several input files.
@@ -224,7 +224,7 @@ impl Item {
         Ok(json)
     }
 
-    /// The shape that has routed the outputs. For some items of earlier versions, it is [`ShapeId::UNKNOWN`].
+    /// The shape that has routed the outputs. For some items of older binaries, it is [`ShapeId::UNKNOWN`].
     pub(crate) fn routing_shape(&self) -> ShapeId {
         self.partly_routed_in
             .filter(|_| self.routed_in == ShapeId::UNKNOWN)
@@ -232,12 +232,12 @@ impl Item {
     }
 
     /// Names of all submissions to which the item belongs, beginning with the earliest.
-    pub(crate) fn runs(&self) -> impl Iterator<Item = &RunName> {
+    pub(crate) fn submissions(&self) -> impl Iterator<Item = &SubmissionName> {
         self.shared_with.iter().chain([&self.run])
     }
 
-    pub(crate) fn belongs_to(&self, run: &RunName) -> bool {
-        self.runs().any(|name| name == run)
+    pub(crate) fn belongs_to(&self, run: &SubmissionName) -> bool {
+        self.submissions().any(|name| name == run)
     }
 
     /// Whether no further results can come from the item. A dead-lettered one may be retried.
@@ -389,7 +389,8 @@ pub enum Verdict {
 
 /// A submission, with the number of its items in each state.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
-pub struct Run {
+#[schemars(rename = "Run")]
+pub struct SubmissionStatus {
     /// Whether more items may still be submitted under this name.
     pub open: bool,
     /// Items that are not finished.
@@ -409,7 +410,7 @@ pub struct Run {
     #[schemars(with = "u64")]
     pub changed_at: WallMs,
     /// Number of submitted items, without known ones that stay in another submission. 0 if an
-    /// earlier version began the submission.
+    /// older binary began the submission.
     #[serde(default)]
     pub submitted: u64,
     /// Number of files that no route of a `split` stage has taken.
@@ -460,7 +461,7 @@ pub(crate) struct Group {
 // === impl Failure ===
 
 impl Failure {
-    /// Earlier versions refuse new members and verdicts, also in stored items. So the cause carries this mark.
+    /// Older binaries refuse new members and verdicts, also in stored items. So the cause carries this mark.
     const FULL_DISK: &str = ", and the worker's disk was full";
 
     /// Notes that the worker's disk was full when the command failed.
@@ -531,9 +532,9 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-// === impl Run ===
+// === impl SubmissionStatus ===
 
-impl Run {
+impl SubmissionStatus {
     /// Number of the submission's items that are counted together with those in this state.
     pub(crate) fn count(&mut self, state: State) -> &mut u64 {
         match state {

@@ -22,17 +22,18 @@ pub mod records;
 pub mod exact;
 pub mod name;
 
-pub use id::{Digest, ItemId, RunName, Series, StageName, Variant, WorkerName};
+pub use id::{Digest, ItemId, Series, StageName, SubmissionName, Variant, WorkerName};
 pub use item::{
-    Content, Epoch, Failure, File, Item, Meta, Origin, Part, Run, ShapeId, State, Usage, Verdict,
+    Content, Epoch, Failure, File, Item, Meta, Origin, Part, ShapeId, State, SubmissionStatus,
+    Usage, Verdict,
 };
 pub use list::{Element, List};
 pub use machine::{
     Adoption, Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected,
     Counters, Events, FORGOTTEN_MAX, Held, IDS_MAX, IMPORT_UNFINISHED, Known, KnownItem, Leftover,
-    Leftovers, NamedRun, Outcome, OutputPath, Overwrite, Page, Pause, PlannedOutput, Published,
-    PublishedFile, PublishedQuery, Queue, Receipt, Reply, Report, Request, RunList, SUMMARY_KEY,
-    Scale, ScaleQuery, StageStatus, StaleResult, Staleness, Status, Submission, Submitted, Timing,
-    TransactionResult, UNBLOCK, UnusedEdit, Version, WorkerProfile, ask, has_had_items, is_item,
-    meta_variant,
+    Leftovers, NamedSubmission, Outcome, OutputPath, Overwrite, Page, Pause, PlannedOutput,
+    Published, PublishedFile, PublishedQuery, Queue, Receipt, Reply, Report, Request, SUMMARY_KEY,
+    Scale, ScaleQuery, StageStatus, StaleResult, Staleness, Status, Submission, SubmissionList,
+    Submitted, Timing, TransactionResult, UNBLOCK, UnusedEdit, Version, WorkerProfile, ask,
+    has_had_items, is_item, meta_variant,
 };

@@ -48,13 +48,13 @@ use self::reruns::known::known;
 use self::reruns::obsolete::published;
 use self::reruns::old_versions::{forget_inputs, forget_replaced};
 use self::reruns::requeue::requeue;
-use self::store::changed_runs::ChangedRuns;
+use self::store::changed_submissions::ChangedSubmissions;
 use self::store::stage_record::StageRecord;
 use self::store::summary::Summary;
 use self::store::{key, read, write};
 use self::view::{MISSING_ITEM, View};
-use crate::id::{ItemId, RunName, StageName, WorkerName};
-use crate::item::{Epoch, Item, Run, State};
+use crate::id::{ItemId, StageName, SubmissionName, WorkerName};
+use crate::item::{Epoch, Item, State, SubmissionStatus};
 use crate::pipeline::{DepDigests, Kind, Pipeline, StagePosition};
 use crate::records::{INCOMPLETE, Records};
 
@@ -63,10 +63,10 @@ pub use expiry::FORGOTTEN_MAX;
 pub use items::fleet::WorkerProfile;
 pub use message::{
     Adoption, Again, Beat, Cause, CauseList, Changed, Checked, Choice, Claim, Claimed, Collected,
-    Events, Held, Known, KnownItem, Leftover, Leftovers, NamedRun, Outcome, OutputPath, Overwrite,
-    Page, Pause, PlannedOutput, Published, PublishedFile, PublishedQuery, Receipt, Reply, Report,
-    RunList, Scale, ScaleQuery, StageStatus, StaleResult, Staleness, Status, Submission, Submitted,
-    UNBLOCK, UnusedEdit, Version,
+    Events, Held, Known, KnownItem, Leftover, Leftovers, NamedSubmission, Outcome, OutputPath,
+    Overwrite, Page, Pause, PlannedOutput, Published, PublishedFile, PublishedQuery, Receipt,
+    Reply, Report, Scale, ScaleQuery, StageStatus, StaleResult, Staleness, Status, Submission,
+    SubmissionList, Submitted, UNBLOCK, UnusedEdit, Version,
 };
 pub use publications::variant::meta_variant;
 pub use reruns::known::IDS_MAX;
@@ -90,7 +90,7 @@ pub struct Queue {
     summary: Summary,
     /// The summary as it was last written.
     saved: Summary,
-    runs: ChangedRuns,
+    runs: ChangedSubmissions,
     leases: Leases,
     fleet: Fleet,
     routing: RoutingNotes,
@@ -148,7 +148,7 @@ pub(crate) struct Transaction<'a> {
     now: WallMs,
     summary: &'a mut Summary,
     saved: &'a mut Summary,
-    runs: &'a mut ChangedRuns,
+    runs: &'a mut ChangedSubmissions,
     leases: &'a mut Leases,
     fleet: &'a mut Fleet,
     routing: &'a mut RoutingNotes,
@@ -177,7 +177,7 @@ impl Queue {
             last_event: summary.events(),
             summary,
             saved: Summary::default(),
-            runs: ChangedRuns::default(),
+            runs: ChangedSubmissions::default(),
             leases: Leases::default(),
             fleet: Fleet::default(),
             last_failure: String::new(),
@@ -392,12 +392,14 @@ impl Queue {
             }),
             Request::Pipeline => Ok(Reply::Pipeline(transaction.layout.pipeline.clone())),
             Request::Adopt(pipeline) => self.adopt(records, pipeline, now),
-            Request::Run(name) => Ok(match transaction.run(&name)? {
-                Some(run) => Reply::Run(run.clone()),
+            Request::SubmissionStatus(name) => Ok(match transaction.submission(&name)? {
+                Some(run) => Reply::SubmissionStatus(run.clone()),
                 None => Reply::Refused(format!("there is no submission {name}")),
             }),
             Request::Causes => transaction.causes().list().map(Reply::Causes),
-            Request::Runs(after) => transaction.runs(after.as_ref()).map(Reply::Runs),
+            Request::Submissions(after) => transaction
+                .list_submissions(after.as_ref())
+                .map(Reply::Submissions),
             Request::Known(ids) => known(&mut transaction, &ids),
             Request::Published(query) => published(&mut transaction, &query),
             Request::Check => fsck::check(&mut transaction),
@@ -549,14 +551,18 @@ impl Transaction<'_> {
     }
 
     /// The record of a submission, to change it.
-    fn run(&mut self, name: &RunName) -> Result<Option<&mut Run>> {
+    fn submission(&mut self, name: &SubmissionName) -> Result<Option<&mut SubmissionStatus>> {
         self.runs.get_mut(self.records, name)
     }
 
     /// Changes the records of all submissions to which an item belongs.
-    fn change_runs(&mut self, item: &Item, change: impl Fn(&mut Run)) -> Result<()> {
-        for name in item.runs() {
-            if let Some(run) = self.run(name)? {
+    fn change_submissions(
+        &mut self,
+        item: &Item,
+        change: impl Fn(&mut SubmissionStatus),
+    ) -> Result<()> {
+        for name in item.submissions() {
+            if let Some(run) = self.submission(name)? {
                 change(run);
             }
         }
@@ -570,8 +576,8 @@ impl Transaction<'_> {
     /// Writes the submissions and the summary, whose changes are only in memory until then.
     fn flush(&mut self) -> Result<()> {
         for (name, mut run) in self.runs.take_all() {
-            self.notify_of_run(&name, &mut run)?;
-            write(self.records, &key::run(&name), &run)?;
+            self.notify_of_submission(&name, &mut run)?;
+            write(self.records, &key::submission(&name), &run)?;
         }
 
         // A change of the time alone is not written.

@@ -424,7 +424,7 @@ impl Stage {
 
     /// Whether the stage is a `reduce`, which collects the files of a whole submission.
     #[must_use]
-    pub fn collects_runs(&self) -> bool {
+    pub fn is_reduce(&self) -> bool {
         matches!(self.kind, Kind::Gather { per, .. } if per == Scope::Run)
     }
 }

@@ -12,7 +12,7 @@ use queue::{Item, Outcome, StageName, State, Status};
 use crate::app::foreground::UNFINISHED;
 use crate::display::{Display, gauge};
 use crate::failure::{is_retried, name_of, with_last_line};
-use crate::protocol::outcome::RunOutcome;
+use crate::protocol::outcome::CallOutcome;
 use crate::rerun::named::{missing_output, not_written};
 use crate::worker::attempt::Finished;
 
@@ -116,7 +116,7 @@ impl Progress {
         let mut printed_at = self.printed_at.lock();
         if self.display.is_terminal {
             let bars = self.stages.iter().take(BARS_MAX).map(|stage| {
-                let RunOutcome {
+                let CallOutcome {
                     done, dead, left, ..
                 } = stage.outcome(status);
                 format!(
@@ -141,8 +141,8 @@ impl Progress {
     }
 
     /// The commands of this call in all stages.
-    pub(super) fn outcome(&self, status: &Status) -> RunOutcome {
-        let mut sum = RunOutcome::default();
+    pub(super) fn outcome(&self, status: &Status) -> CallOutcome {
+        let mut sum = CallOutcome::default();
         for outcome in self.stages.iter().map(|stage| stage.outcome(status)) {
             sum.done += outcome.done;
             sum.dead += outcome.dead;
@@ -155,10 +155,10 @@ impl Progress {
 // === impl StageProgress ===
 
 impl StageProgress {
-    fn outcome(&self, status: &Status) -> RunOutcome {
+    fn outcome(&self, status: &Status) -> CallOutcome {
         let stage = status.stages.iter().find(|stage| stage.name == self.name);
         let count = |state| stage.map_or(0, |stage| stage.count(state));
-        RunOutcome {
+        CallOutcome {
             done: self.done.load(Ordering::Relaxed),
             dead: count(State::Dead),
             cancelled: 0,

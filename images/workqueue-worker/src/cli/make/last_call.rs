@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use queue::pipeline::{DepDigests, Pipeline};
-use queue::{RunName, StageStatus};
+use queue::{StageStatus, SubmissionName};
 use serde::{Deserialize, Serialize};
 
 use crate::cli::inputs::Input;
@@ -24,7 +24,7 @@ pub(super) struct LastCall {
 pub(super) struct Success {
     key: u64,
     /// The submissions that have the results.
-    pub(super) runs: Vec<RunName>,
+    pub(super) runs: Vec<SubmissionName>,
     /// The status of the queue, which shows whether it has lost items since.
     pub(super) stages: Vec<StageStatus>,
     /// The warnings about missing results.
@@ -68,7 +68,7 @@ impl LastCall {
 
     pub(super) fn remember(
         &self,
-        runs: &[RunName],
+        runs: &[SubmissionName],
         tally: &Tally,
         stages: Vec<StageStatus>,
         gaps: Vec<String>,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Command;
 use management::help;
-use queue::{Choice, ItemId, RunName, StageName};
+use queue::{Choice, ItemId, StageName, SubmissionName};
 
 use super::SubmitArgs;
 use super::output::OutputArgs;
@@ -54,7 +54,7 @@ pub(crate) struct WaitArgs {
     output: OutputArgs,
     /// Name of the submission, as printed by `submit`
     #[arg(value_name = "RUN")]
-    pub(crate) run: RunName,
+    pub(crate) run: SubmissionName,
     /// Stop waiting after this time, with exit code 124
     #[arg(long, value_name = "DURATION", value_parser = management::duration::parse)]
     pub(crate) timeout: Option<Duration>,
@@ -73,7 +73,7 @@ pub(crate) struct ItemArgs {
     stage: Option<StageName>,
     /// Only items of this submission
     #[arg(long, value_name = "RUN")]
-    run: Option<RunName>,
+    run: Option<SubmissionName>,
     /// Only items whose last error or output contains this text
     #[arg(long, value_name = "TEXT")]
     error: Option<String>,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use queue::notify::Target;
-use queue::{RunName, StageName};
+use queue::{StageName, SubmissionName};
 
 use super::output::OutputArgs;
 use super::{PRUNE_HELP, notify_help};
@@ -28,7 +28,7 @@ pub(crate) struct SubmitArgs {
     pub(crate) paths: Vec<PathBuf>,
     /// Name for this submission [default: generated]
     #[arg(long, value_name = "RUN")]
-    pub(crate) run: Option<RunName>,
+    pub(crate) run: Option<SubmissionName>,
     /// Wait for all items to finish. Exits with 1 if any were dead-lettered
     #[arg(long, num_args = 0)]
     pub(crate) wait: bool,

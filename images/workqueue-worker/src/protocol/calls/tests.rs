@@ -35,8 +35,8 @@ fn the_server_reads_each_request_as_the_client_meant_it() {
         }),
         Request::Cancel(choice.clone()),
         Request::Requeue(choice),
-        Request::Run("a b".into()),
-        Request::Runs(None),
+        Request::SubmissionStatus("a b".into()),
+        Request::Submissions(None),
         Request::Collect,
         Request::AdoptBlobs(Adoption { force: true }),
         Request::LeftoversIfAdopted(Adoption { force: true }),
@@ -66,14 +66,14 @@ fn the_server_reads_each_request_as_the_client_meant_it() {
     ] {
         let expected = format!("{request:?}");
         let (method, path, value) = sent(request).unwrap();
-        let fits = |call: &&Call| {
+        let fits = |call: &&Endpoint| {
             let parts: Vec<_> = call.path.split('/').skip(1).collect();
             let is_same = |(part, sent): (&&str, &String)| part == sent || part.starts_with('{');
             call.method.eq_ignore_ascii_case(method)
                 && parts.len() == path.len()
                 && parts.iter().zip(&path).all(is_same)
         };
-        let call = CALLS.iter().find(fits).unwrap();
+        let call = ENDPOINTS.iter().find(fits).unwrap();
         let received = Received {
             name: path.last().cloned().unwrap_or_default(),
             query: if method == "get" {
@@ -99,7 +99,7 @@ fn unknown_fields_are_refused() {
         ("release", "outputs"),
     ];
     for (path, field) in tells {
-        let call = CALLS.iter().find(|it| it.path.ends_with(path)).unwrap();
+        let call = ENDPOINTS.iter().find(|it| it.path.ends_with(path)).unwrap();
         let ended = json!([{"id": "x", "epoch": 1, field: []}]);
         let received = Received {
             name: String::new(),

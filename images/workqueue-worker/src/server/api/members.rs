@@ -1,7 +1,7 @@
 //! Leaves members out of a response unless the client has requested them.
 //!
 //! Workers and commands of the first version refuse a whole list of items if a failed attempt has a member that they
-//! do not know. Clients request members with a header, because queues of earlier versions refuse unknown members and
+//! do not know. Clients request members with a header, because older queues refuse unknown members and
 //! parameters. The old commands send no `User-Agent`. Scripts send one, so their lists keep all members.
 
 use axum::http::HeaderMap;

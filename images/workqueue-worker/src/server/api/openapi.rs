@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::{Access, LastState};
 use crate::protocol::blobs::{BlobKeys, KEEP_MARKER};
-use crate::protocol::calls::{CALLS, SUBMITTED};
+use crate::protocol::calls::{ENDPOINTS, SUBMITTED};
 use crate::protocol::tokens::Scope;
 use crate::server::broker::WorkerList;
 
@@ -90,7 +90,7 @@ pub(super) fn description() -> Value {
         "requestBody": {"required": true, "content": keys},
         "responses": {"200": {"description": "The missing blobs", "content": keys}, "default": file_response["default"]},
     });
-    for call in CALLS {
+    for call in ENDPOINTS {
         let method = call.method.to_lowercase();
         paths[call.path][method] = call.operation(call.scope.as_str(), &mut generator);
     }

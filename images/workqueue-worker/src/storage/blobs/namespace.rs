@@ -24,12 +24,12 @@ pub(super) struct Namespace {
     /// When the latest import took place, in milliseconds since the epoch. Older binaries did not record that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) imported_at_ms: Option<u64>,
-    /// Set if an earlier version has served this queue, which had no such directory.
+    /// Set if an older binary has served this queue, which had no such directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) earlier: Option<LegacyLocation>,
 }
 
-/// Where an earlier version has stored blobs.
+/// Where an older binary has stored blobs.
 #[derive(Debug, Deserialize, PartialEq, Serialize)]
 pub(super) struct LegacyLocation {
     /// The store that was configured when the version was replaced.

@@ -40,7 +40,7 @@ pub(crate) enum Inherited {
 #[derive(Default)]
 struct Unneeded {
     objects: Vec<ObjectMeta>,
-    /// Keys of blobs of an earlier version that records still name.
+    /// Keys of blobs of an older binary that records still name.
     still_named: BTreeSet<String>,
 }
 
@@ -51,7 +51,7 @@ impl Blobs {
             .is_some_and(|earlier| earlier.named.lock().is_none())
     }
 
-    /// Stores the keys that records name. A blob of an earlier version is recognised by its key when its record
+    /// Stores the keys that records name. A blob of an older binary is recognised by its key when its record
     /// was removed.
     pub(crate) fn remember(&self, named: BTreeSet<String>) {
         if let Some(earlier) = self.earlier() {
@@ -168,7 +168,7 @@ impl Blobs {
             return Ok(unneeded);
         };
 
-        // If a record names a blob that is not in the queue's own directory, an earlier version has stored it.
+        // If a record names a blob that is not in the queue's own directory, an older binary has stored it.
         let is_of_earlier = |key: &&String| {
             let mut objects = self.objects_in_dirs(key).into_iter();
             is_named_by_queue(key) && !objects.any(|object| own_objects.contains(&object))

@@ -116,7 +116,7 @@ impl<'a> BucketTarget<'a> {
             Err(object_store::Error::NotFound { .. }) => return Ok(Some(PutMode::Create)),
             existing => existing?,
         };
-        let [is_same_item, is_same_run, is_same_input] = [ITEM, RUN, INPUT].map(|name| {
+        let [is_same_item, is_same_submission, is_same_input] = [ITEM, RUN, INPUT].map(|name| {
             let name = Attribute::Metadata(name.into());
             existing.attributes.get(&name) == self.origin.get(&name)
         });
@@ -127,7 +127,7 @@ impl<'a> BucketTarget<'a> {
         if has_content(existing, from).await? {
             return Ok(None);
         }
-        if is_same_run && !is_same_input {
+        if is_same_submission && !is_same_input {
             let owner = owner
                 .map(|name| format!(", {}", String::from_utf8_lossy(&name)))
                 .unwrap_or_default();

@@ -202,7 +202,7 @@ pub(crate) fn is_as_published(path: &Path, published: &PublishedFile) -> io::Res
     let changed_at = clock::changed_at(&metadata);
     Ok(match published.changed_at {
         Some(recorded) => changed_at == recorded,
-        // The record of an earlier version has only the queue's time, which differs after a step of the clock.
+        // The record of an older binary has only the queue's time, which differs after a step of the clock.
         None => changed_at <= published.at + ROUNDING,
     })
 }

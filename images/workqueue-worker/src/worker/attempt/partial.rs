@@ -16,7 +16,7 @@ pub(super) fn partial_name(item: &Item) -> String {
     format!(".{}.{}.{worker:016x}.part", item.number, item.epoch)
 }
 
-/// The name that an earlier version gave to the copy. That version may have crashed before an upgrade.
+/// The name that an older binary gave to the copy. That binary may have crashed before an upgrade.
 fn legacy_partial_name(item: &Item) -> String {
     format!(".{}.{}.part", item.number, item.epoch)
 }

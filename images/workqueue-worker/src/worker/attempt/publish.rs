@@ -174,9 +174,9 @@ fn other_input(attempt: &Attempt<'_>, published: &Path) -> Option<String> {
     let mut found = [0; ORIGIN_BYTES_MAX];
     let length = getxattr(published, ORIGIN, &mut found).ok()?;
     let found = str::from_utf8(&found[..length]).ok()?;
-    let (own_run, _) = own.split_once('\n')?;
+    let (own_submission, _) = own.split_once('\n')?;
     let (run, input) = found.split_once('\n')?;
-    (run == own_run && found != own).then(|| input.to_owned())
+    (run == own_submission && found != own).then(|| input.to_owned())
 }
 
 /// The value of the attribute [`ORIGIN`]. `run --each` looks after the names of its results itself.

@@ -15,7 +15,7 @@ fn the_owner_restores_a_snapshot_from_before_its_takeover() {
     let store = ["--store", &redis.url()];
     let first = served.start("serve", "first", &store);
     assert_eq!(submit(served.at, 0).status, 200);
-    // Earlier versions write only some fields of the description.
+    // Older binaries write only some fields of the description.
     redis.query(&[
         "hdel",
         QUEUE_KEY,

@@ -141,7 +141,7 @@ fn the_pipeline_of_an_owner_that_stores_no_settings_is_compared_too() {
     let mut served = Served::new(&format!("pipeline: photos\n{COPY}"));
     let store = ["--store", &redis.url()];
     let (_owner, owner_address) = add_process(&mut served, "serve", "owner", &store);
-    // Earlier versions do not write this field.
+    // Older binaries do not write this field.
     redis.query(&["hdel", QUEUE_KEY, "described_by"]);
 
     configure(&served, &format!("pipeline: invoices\n{COPY}"));

@@ -1,6 +1,6 @@
 //! Reads the hash that describes a queue on Redis: its owner, its history and its settings.
 //!
-//! Earlier versions know only some of the fields, and leave the others alone when they take over.
+//! Older binaries know only some of the fields, and leave the others alone when they take over.
 //! So the field `described_by` names the last owner that has kept all of them up to date.
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use super::history::{History, Position};
 use super::settings::Settings;
 use super::{LEASE, RedisRecords, keys};
 
-/// Version of the keys and values, which changes when earlier versions could not read them.
+/// Version of the keys and values, which changes when older binaries could not read them.
 pub(super) const FORMAT: &str = "1";
 /// The format while the queue has records in pieces. Versions that only know [`FORMAT`] refuse such a queue.
 pub(super) const FORMAT_WITH_PIECES: &str = "2";

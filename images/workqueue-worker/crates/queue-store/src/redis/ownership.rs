@@ -235,7 +235,7 @@ impl RedisRecords {
             ("described_by", owner.clone()),
             ("url", self.contact_url()),
             ("version", version.to_string()),
-            // Earlier versions use these two fields to detect whether the server has lost their transactions.
+            // Older binaries use these two fields to detect whether the server has lost their transactions.
             ("first_version", version.to_string()),
             ("epoch", (stored.epoch + 1).to_string()),
         ]);

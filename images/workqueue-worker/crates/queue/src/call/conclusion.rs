@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::facts::{Ending, Facts};
 use super::request::{Abilities, Call, FrontEnd};
-use crate::id::RunName;
+use crate::id::SubmissionName;
 
 /// How a call ends.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub enum Pruning {
 #[derive(Debug, Eq, PartialEq)]
 pub enum Finding {
     /// The `reduce` of this submission is not that of the call's inputs.
-    OtherReduce(RunName),
+    OtherReduce(SubmissionName),
     /// Results of so many inputs do not count, and at least one was cancelled or overwritten.
     LostResults(u64),
     /// Results of so many inputs were outdated by a change during the call.
@@ -51,7 +51,7 @@ pub enum Finding {
     /// The queue does not run the pipeline of its file.
     RejectedEdit,
     /// This submission stays open, because some inputs cannot be read.
-    Incomplete(RunName),
+    Incomplete(SubmissionName),
 }
 
 pub(super) fn conclude(call: &Call, facts: &Facts) -> Conclusion {

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::id::{ItemId, RunName, StageName};
-use crate::item::Run;
+use crate::id::{ItemId, StageName, SubmissionName};
+use crate::item::SubmissionStatus;
 use crate::machine::{KnownItem, Overwrite, Receipt, Staleness};
 
 /// The facts of a call. Inputs are named by their positions among the inputs of the call.
@@ -41,7 +41,7 @@ pub struct Ending {
     /// Whether an edit of the pipeline has cancelled a `reduce` of the call's submission.
     pub lacks_reduce: bool,
     /// The awaited submissions that still exist.
-    pub awaited: Vec<(RunName, Run)>,
+    pub awaited: Vec<(SubmissionName, SubmissionStatus)>,
     /// The submissions that have the inputs.
     pub known: Vec<KnownSubmission>,
 }
@@ -50,9 +50,9 @@ pub struct Ending {
 #[derive(Debug, Default)]
 pub struct KnownSubmission {
     /// Empty for the inputs that have expired, and that the queue only remembers.
-    pub name: RunName,
+    pub name: SubmissionName,
     /// The progress of the whole submission.
-    pub status: Run,
+    pub status: SubmissionStatus,
     /// The inputs of the call that the submission has.
     pub inputs: Vec<KnownInput>,
     /// What the workers have reported about the outputs of these inputs.

@@ -2,7 +2,7 @@
 
 use super::facts::{Facts, KnownInput, KnownSubmission};
 use super::request::{Abilities, Call, FrontEnd, Refusal, Repeat};
-use crate::id::{RunName, StageName, Variant};
+use crate::id::{StageName, SubmissionName, Variant};
 use crate::machine::{Again, Submitted, Version};
 use crate::pipeline::Stage;
 
@@ -21,7 +21,7 @@ pub struct Plan {
 #[derive(Debug)]
 pub struct Batch {
     /// The submission that gets them. If empty, the queue chooses a name.
-    pub submission: RunName,
+    pub submission: SubmissionName,
     /// Positions among the inputs of the call.
     pub inputs: Vec<usize>,
     /// Whether the queue needs their content.
@@ -80,7 +80,7 @@ pub(super) fn repair(call: &Call, known: &KnownSubmission) -> Option<Batch> {
 pub(super) fn choose_submission(
     call: &Call,
     before: &[KnownSubmission],
-) -> Result<RunName, Refusal> {
+) -> Result<SubmissionName, Refusal> {
     let interrupted = before
         .iter()
         .filter(|known| known.status.open && call.continues(known))
@@ -100,13 +100,13 @@ pub(super) fn choose_submission(
 pub(super) fn may_mix_versions(
     call: &Call,
     before: &[KnownSubmission],
-    submission: &RunName,
+    submission: &SubmissionName,
 ) -> bool {
     let has_other_inputs = |known: &KnownSubmission| {
         known.name == *submission && known.status.submitted > known.inputs.len() as u64
     };
     call.request.chosen_name.is_none()
-        && call.has_stage(Stage::collects_runs)
+        && call.has_stage(Stage::is_reduce)
         && before.iter().any(has_other_inputs)
 }
 
@@ -118,7 +118,7 @@ impl Plan {
         call: &Call,
         facts: &Facts,
         before: &[KnownSubmission],
-        submission: &RunName,
+        submission: &SubmissionName,
     ) -> Self {
         let counted = call.counted(before);
         let known = counted.clone().flat_map(|it| &it.inputs);
@@ -160,7 +160,7 @@ impl Plan {
         call: &Call,
         facts: &Facts,
         before: &[KnownSubmission],
-        submission: &RunName,
+        submission: &SubmissionName,
     ) -> Self {
         let inputs_if_expired = |has_expired: bool| {
             let known = before
@@ -223,7 +223,7 @@ impl Plan {
                 has_identity: true,
             }),
             ..Batch::new(
-                &RunName::default(),
+                &SubmissionName::default(),
                 (0..facts.inputs).collect(),
                 Payload::Content,
             )
@@ -297,7 +297,7 @@ fn others<'a>(facts: &Facts, known: impl Iterator<Item = &'a KnownInput>) -> Vec
 // === impl Batch ===
 
 impl Batch {
-    fn new(submission: &RunName, inputs: Vec<usize>, payload: Payload) -> Self {
+    fn new(submission: &SubmissionName, inputs: Vec<usize>, payload: Payload) -> Self {
         Self {
             submission: submission.clone(),
             inputs,

@@ -1,7 +1,7 @@
 //! What the user asks for, what the queue offers, and the rules that follow from both.
 
 use super::facts::{KnownInput, KnownSubmission};
-use crate::id::{RunName, Series, StageName};
+use crate::id::{Series, StageName, SubmissionName};
 use crate::machine::Known;
 use crate::pipeline::{Pipeline, Stage};
 
@@ -20,9 +20,9 @@ pub struct CallRequest {
     /// The command that makes the call.
     pub front_end: FrontEnd,
     /// The name that the user has chosen for the submission.
-    pub chosen_name: Option<RunName>,
+    pub chosen_name: Option<SubmissionName>,
     /// A name that no other submission has.
-    pub unique_name: RunName,
+    pub unique_name: SubmissionName,
     /// Identifies the calls that repeat each other.
     pub series: Series,
     /// Which current results are computed again.
@@ -86,7 +86,7 @@ pub enum Abilities {
 pub enum Refusal {
     /// The queue is too old for a flag.
     #[error(
-        "nothing was submitted, because the queue runs an earlier version without --from and --prune; upgrade the queue"
+        "nothing was submitted, because the queue runs an older binary without --from and --prune; upgrade the queue"
     )]
     OlderQueue,
     /// No stage records which files it has written.
@@ -107,7 +107,7 @@ pub enum Refusal {
     )]
     OtherSubmission {
         /// The submission that is still open.
-        interrupted: RunName,
+        interrupted: SubmissionName,
         /// How many inputs of the call it has.
         inputs: usize,
     },
@@ -118,7 +118,7 @@ pub enum Refusal {
     )]
     ChangedInput {
         /// The submission that is still open.
-        interrupted: RunName,
+        interrupted: SubmissionName,
         /// The name of the input.
         input: String,
     },
@@ -159,7 +159,7 @@ impl Call {
     pub(super) fn joins(&self) -> bool {
         self.queue.abilities >= Abilities::Versions
             && self.request.front_end != FrontEnd::Watch
-            && self.has_stage(Stage::collects_runs)
+            && self.has_stage(Stage::is_reduce)
     }
 
     /// Whether results from before a change of the pipeline are computed again.

@@ -6,7 +6,7 @@
 use super::facts::{Facts, KnownSubmission};
 use super::request::{Call, FrontEnd, Repeat};
 use super::waiting::Awaited;
-use crate::id::RunName;
+use crate::id::SubmissionName;
 use crate::item::{Item, State};
 use crate::machine::Choice;
 use crate::pipeline::Stage;
@@ -17,9 +17,9 @@ pub struct Restart {
     /// The positions of the inputs whose items are examined.
     pub inputs: Vec<usize>,
     /// The submissions whose `reduce` results are examined too.
-    pub submissions: Vec<RunName>,
+    pub submissions: Vec<SubmissionName>,
     /// The submissions that have these items. `None` if the call is the only user of its queue.
-    holders: Option<Vec<RunName>>,
+    holders: Option<Vec<SubmissionName>>,
     repeats_all: bool,
 }
 
@@ -83,7 +83,7 @@ impl Restart {
     /// directory. A queue with other users keeps its dead-lettered items until one of them retries those.
     #[must_use]
     pub fn lists(&self, stage: &Stage, has_directory: bool) -> Vec<Choice> {
-        let list = |state, submission: Option<&RunName>| Choice {
+        let list = |state, submission: Option<&SubmissionName>| Choice {
             stage: Some(stage.name.clone()),
             state: Some(state),
             run: submission.cloned(),

@@ -2,13 +2,13 @@
 
 use super::facts::{Facts, KnownSubmission};
 use super::request::Call;
-use crate::id::RunName;
+use crate::id::SubmissionName;
 
 /// The items that a call waits for: those of all its inputs, whichever call has submitted them.
 #[derive(Debug, Default)]
 pub struct Awaited {
     /// All items of these submissions are awaited. The first one is the call's own.
-    pub submissions: Vec<RunName>,
+    pub submissions: Vec<SubmissionName>,
     /// The positions of inputs that were submitted among other ones.
     pub inputs: Vec<usize>,
     /// Whether the call's submission stays open. Only the inputs that it has are awaited then.
@@ -16,7 +16,12 @@ pub struct Awaited {
 }
 
 impl Awaited {
-    pub(super) fn of(call: &Call, facts: &Facts, own: &RunName, after: &[KnownSubmission]) -> Self {
+    pub(super) fn of(
+        call: &Call,
+        facts: &Facts,
+        own: &SubmissionName,
+        after: &[KnownSubmission],
+    ) -> Self {
         let mut awaited = Self {
             submissions: vec![own.clone()],
             inputs: Vec::new(),

@@ -91,7 +91,7 @@ text_id! {
 
 text_id! {
     /// The name of a submission.
-    RunName
+    SubmissionName
 }
 
 text_id! {

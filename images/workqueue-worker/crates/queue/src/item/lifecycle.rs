@@ -5,11 +5,11 @@
 use timestamps::WallMs;
 
 use super::Item;
-use crate::id::RunName;
+use crate::id::SubmissionName;
 
 impl Item {
     /// A placeholder item for a whole submission, which groups wait for while it is open.
-    pub(crate) fn for_run(run: &RunName) -> Self {
+    pub(crate) fn for_submission(run: &SubmissionName) -> Self {
         Self {
             run: run.to_owned(),
             root: run.as_str().into(),

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Changed, Claimed, Collected, Reply};
-use crate::id::{ItemId, RunName};
+use crate::id::{ItemId, SubmissionName};
 use crate::notify::EventNumber;
 
 /// A request whose reply has a known type.
@@ -77,9 +77,9 @@ requests! {
     /// Replaces the pipeline.
     Adopt(pipeline: super::Pipeline) -> Changed;
     /// Returns the progress of the submission with this name.
-    Run(name: RunName) -> super::Run;
+    SubmissionStatus(name: SubmissionName) -> super::SubmissionStatus;
     /// Returns submissions, from the one after this name on.
-    Runs(after: Option<RunName>) -> super::RunList;
+    Submissions(after: Option<SubmissionName>) -> super::SubmissionList;
     /// Returns the progress of the submitted items with these ids.
     Known(ids: Vec<ItemId>) -> super::Known;
     /// Lists the files that inputs have published.
@@ -139,8 +139,8 @@ replies! {
     Leftovers(super::Leftovers),
     Pipeline(super::Pipeline),
     Published(super::Published),
-    Run(super::Run),
-    Runs(super::RunList),
+    SubmissionStatus(super::SubmissionStatus),
+    Submissions(super::SubmissionList),
     Scale(super::Scale),
     Status(super::Status),
     Submitted(super::Receipt),
@@ -160,7 +160,7 @@ impl FromReply for Collected {
     fn from_reply(reply: Reply) -> Option<Self> {
         match reply {
             Reply::Collected(collected) => Some(collected),
-            // Queues of earlier versions do not report blobs.
+            // Older queues do not report blobs.
             Reply::Changed(Changed { changed, .. }) => Some(Self {
                 changed,
                 ..Self::default()

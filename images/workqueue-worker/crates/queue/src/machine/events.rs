@@ -5,8 +5,8 @@ use anyhow::Result;
 use super::Transaction;
 use super::message::{Events, Reply};
 use super::store::{key, read, write};
-use crate::id::RunName;
-use crate::item::{Item, Run};
+use crate::id::SubmissionName;
+use crate::item::{Item, SubmissionStatus};
 use crate::notify::{Event, EventKind, EventNumber};
 
 /// Number of events in one response.
@@ -23,7 +23,11 @@ impl Transaction<'_> {
     }
 
     /// Adds an event for a submission that has just ended.
-    pub(super) fn notify_of_run(&mut self, name: &RunName, run: &mut Run) -> Result<()> {
+    pub(super) fn notify_of_submission(
+        &mut self,
+        name: &SubmissionName,
+        run: &mut SubmissionStatus,
+    ) -> Result<()> {
         if self.layout.pipeline.notify.submission.is_none() {
             return Ok(());
         }
@@ -44,7 +48,7 @@ impl Transaction<'_> {
         if self.layout.pipeline.notify.dead.is_none() {
             return Ok(());
         }
-        let run = self.run(&item.run)?.cloned().unwrap_or_default();
+        let run = self.submission(&item.run)?.cloned().unwrap_or_default();
         let name = item.input_name().to_owned();
         let cause = item
             .attempts

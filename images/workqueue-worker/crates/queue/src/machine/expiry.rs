@@ -14,8 +14,8 @@ use super::reruns::versions::Versions;
 use super::reruns::{expired_sources, superseded};
 use super::store::{each, key, remembered, remove_each};
 use super::view::View;
-use crate::id::{ItemId, RunName};
-use crate::item::{Content, File, Group, Item, Run, State};
+use crate::id::{ItemId, SubmissionName};
+use crate::item::{Content, File, Group, Item, State, SubmissionStatus};
 use crate::pipeline::{Stage, StagePosition};
 use crate::records::{Records, key_after};
 
@@ -59,19 +59,19 @@ pub(super) fn forget_old(transaction: &mut Transaction<'_>, retention: Duration)
 /// depend on.
 fn forget_rerun_records(transaction: &mut Transaction<'_>, before: WallMs) -> Result<()> {
     let mut unused_before = before;
-    let mut latest_runs = BTreeSet::new();
-    each(transaction.records, key::RUN, |key, value| {
-        let run: Run = serde_json::from_slice(value)?;
+    let mut latest_submissions = BTreeSet::new();
+    each(transaction.records, key::SUBMISSION, |key, value| {
+        let run: SubmissionStatus = serde_json::from_slice(value)?;
         // An old submission can get new items, such as its `reduce`, which must yield to all later publications.
         if run.overtaken || !is_idle_since(&run, before) {
             unused_before = unused_before.min(run.created_at);
         }
         if !run.overtaken {
-            latest_runs.insert(key::run_name(key));
+            latest_submissions.insert(key::submission_name(key));
         }
         Ok(())
     })?;
-    expired_sources::keep_only(transaction.records, &latest_runs)?;
+    expired_sources::keep_only(transaction.records, &latest_submissions)?;
 
     let view = transaction.view();
     for stage in view.layout.pipeline.positions() {
@@ -137,14 +137,14 @@ fn remember_source(transaction: &mut Transaction<'_>, item: &Item, before: WallM
         .pipeline
         .stages
         .iter()
-        .any(Stage::collects_runs);
+        .any(Stage::is_reduce);
     let is_input = item.id == item.root && !item.is_of_reduce();
     let Some(origin) = item.origin.as_ref().filter(|_| has_reduce && is_input) else {
         return Ok(());
     };
-    for name in item.runs() {
+    for name in item.submissions() {
         if transaction
-            .run(name)?
+            .submission(name)?
             .is_some_and(|run| !run.overtaken && !has_expired(run, before))
         {
             expired_sources::add(transaction.records, &origin.source, name)?;
@@ -154,11 +154,11 @@ fn remember_source(transaction: &mut Transaction<'_>, item: &Item, before: WallM
 }
 
 /// Whether all items of a submission have ended before this time.
-fn is_idle_since(run: &Run, time: WallMs) -> bool {
+fn is_idle_since(run: &SubmissionStatus, time: WallMs) -> bool {
     run.left + run.dead == 0 && run.changed_at < time
 }
 
-fn has_expired(run: &Run, before: WallMs) -> bool {
+fn has_expired(run: &SubmissionStatus, before: WallMs) -> bool {
     !run.open && is_idle_since(run, before)
 }
 
@@ -166,8 +166,8 @@ fn forget_old_submissions(transaction: &mut Transaction<'_>, before: WallMs) -> 
     // Some changes of this transaction are only in memory.
     transaction.flush()?;
     let mut old = Vec::new();
-    each(transaction.records, key::RUN, |key, value| {
-        let run: Run = serde_json::from_slice(value)?;
+    each(transaction.records, key::SUBMISSION, |key, value| {
+        let run: SubmissionStatus = serde_json::from_slice(value)?;
         if has_expired(&run, before) {
             old.push(key.to_vec());
         }
@@ -175,7 +175,7 @@ fn forget_old_submissions(transaction: &mut Transaction<'_>, before: WallMs) -> 
     })?;
 
     for key in old {
-        let reduces = GroupId::of_run(transaction.layout, &key::run_name(&key));
+        let reduces = GroupId::of_submission(transaction.layout, &key::submission_name(&key));
         if forget_groups(transaction.records, &reduces)? {
             transaction.records.remove(&key)?;
         }
@@ -201,9 +201,9 @@ fn forget_orphaned_groups(transaction: &mut Transaction<'_>) -> Result<()> {
     each(transaction.records, key::GROUP, |key, value| {
         let scope = key::scope_of_group(key);
         let root = ItemId::from(scope.as_str());
-        let run = RunName::from(scope.as_str());
+        let run = SubmissionName::from(scope.as_str());
         if transaction.records.get(&key::item(&root))?.is_none()
-            && transaction.records.get(&key::run(&run))?.is_none()
+            && transaction.records.get(&key::submission(&run))?.is_none()
             && serde_json::from_slice::<Group>(value)?.pending == 0
             && transaction.view().family(&root)?.is_empty()
         {

@@ -8,8 +8,8 @@ use super::Transaction;
 use super::collecting::group::GroupId;
 use super::message::{Checked, Reply};
 use super::store::{each, key};
-use crate::id::RunName;
-use crate::item::{Group, Item, Run, State};
+use crate::id::SubmissionName;
+use crate::item::{Group, Item, State, SubmissionStatus};
 
 /// Numbers that were counted in the records of items, for a comparison with all other records.
 #[derive(Default)]
@@ -21,7 +21,7 @@ struct Fsck {
     /// Number of items in each stage and state.
     counts: Vec<[u64; State::ALL.len()]>,
     /// Number of unfinished items of each submission.
-    unfinished: BTreeMap<RunName, u64>,
+    unfinished: BTreeMap<SubmissionName, u64>,
     /// Number of items for which each join waits, by the keys of the joins.
     awaited: BTreeMap<Vec<u8>, u64>,
 }
@@ -88,7 +88,7 @@ impl Fsck {
         }
 
         let is_unfinished = !item.state.is_final();
-        for run in item.runs() {
+        for run in item.submissions() {
             *self.unfinished.entry(run.clone()).or_default() += u64::from(is_unfinished);
         }
         for join in GroupId::fed_by(layout, stage, &item) {
@@ -131,9 +131,9 @@ impl Fsck {
 
     /// Compares the items of each submission with the numbers in its record.
     fn check_submissions(&mut self, transaction: &Transaction<'_>) -> Result<()> {
-        each(transaction.records, key::RUN, |key, value| {
-            let name = key::run_name(key);
-            let run: Run = serde_json::from_slice(value)?;
+        each(transaction.records, key::SUBMISSION, |key, value| {
+            let name = key::submission_name(key);
+            let run: SubmissionStatus = serde_json::from_slice(value)?;
             let unfinished = self.unfinished.get(&name).copied().unwrap_or_default();
             if run.left != unfinished {
                 self.problems.push(format!(
@@ -143,7 +143,7 @@ impl Fsck {
             }
             if run.open {
                 // More files may come, so the joins of whole submissions wait for one more.
-                for join in GroupId::of_run(transaction.layout, &name) {
+                for join in GroupId::of_submission(transaction.layout, &name) {
                     *self.awaited.entry(join.key).or_default() += 1;
                 }
             }

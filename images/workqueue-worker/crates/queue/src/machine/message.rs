@@ -13,14 +13,14 @@ use timestamps::WallMs;
 
 pub use self::choice::Choice;
 pub use self::overview::{
-    Cause, CauseList, NamedRun, RunList, Scale, StageStatus, Status, UNBLOCK,
+    Cause, CauseList, NamedSubmission, Scale, StageStatus, Status, SubmissionList, UNBLOCK,
 };
 pub use self::rerun::{
     OutputPath, Overwrite, Published, PublishedFile, PublishedQuery, StaleResult, Staleness,
     UnusedEdit,
 };
-use crate::id::{Digest, ItemId, RunName, Series, StageName, Variant, WorkerName};
-use crate::item::{Epoch, Failure, File, Item, Meta, Run, Usage};
+use crate::id::{Digest, ItemId, Series, StageName, SubmissionName, Variant, WorkerName};
+use crate::item::{Epoch, Failure, File, Item, Meta, SubmissionStatus, Usage};
 use crate::name::is_inside;
 use crate::notify::{Event, EventNumber, Notify};
 use crate::pipeline::{Pipeline, Resources};
@@ -66,7 +66,7 @@ pub enum Reply {
     /// The pipeline. A worker that has another version gets it instead of items.
     Pipeline(Pipeline),
     /// Progress of a submission.
-    Run(Run),
+    SubmissionStatus(SubmissionStatus),
     /// An item.
     Item(Box<Item>),
     /// Progress of submitted items.
@@ -76,7 +76,7 @@ pub enum Reply {
     /// Causes of dead-lettered items.
     Causes(CauseList),
     /// Submissions.
-    Runs(RunList),
+    Submissions(SubmissionList),
     /// Number of workers that are needed.
     Scale(Scale),
     /// Published files.
@@ -114,7 +114,7 @@ pub struct Events {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 pub struct Receipt {
     /// Name of the submission.
-    pub run: RunName,
+    pub run: SubmissionName,
     /// Number of new items.
     pub new: u64,
     /// Number of items that the queue knew already. They are not processed again, unless they
@@ -178,10 +178,10 @@ pub struct Leftovers {
     pub bytes: u64,
     /// The blobs that `POST /v1/gc` would remove.
     pub removable: Vec<Leftover>,
-    /// Number of objects that look like blobs of an earlier version, but may belong to another queue or
+    /// Number of objects that look like blobs of an older binary, but may belong to another queue or
     /// program. `gc` never removes them.
     pub unclear_blobs: u64,
-    /// Objects that may be blobs of an earlier version.
+    /// Objects that may be blobs of an older binary.
     pub unclear: Vec<Leftover>,
     /// Directories of other queues in the same store. `gc` removes nothing in them.
     pub other_queues: Vec<String>,
@@ -240,7 +240,7 @@ pub struct KnownItem {
     /// Id of the submitted item.
     pub id: ItemId,
     /// Name of the submission to which the item belongs.
-    pub run: RunName,
+    pub run: SubmissionName,
     /// Items that are not finished.
     pub left: u64,
     /// Items that are done.
@@ -285,7 +285,7 @@ pub struct KnownItem {
 pub struct Submission {
     /// Name of the submission. If empty, the queue chooses one.
     #[serde(default)]
-    pub run: RunName,
+    pub run: SubmissionName,
     /// Whether more items follow in another request with the same name. `reduce` stages wait for them.
     #[serde(default)]
     pub more: bool,
@@ -412,7 +412,7 @@ pub struct Claim {
     /// Milliseconds to wait for an item if none is ready, at most 60000.
     #[serde(default)]
     pub wait_ms: u64,
-    /// Host name of the worker. It travels in a header, because earlier queues refuse unknown members.
+    /// Host name of the worker. It travels in a header, because older queues refuse unknown members.
     #[serde(skip)]
     pub host: Option<String>,
 }
@@ -453,7 +453,7 @@ pub struct Report {
     pub log_key: Option<String>,
     /// CPU time and memory of the attempt.
     pub usage: Option<Usage>,
-    /// Why the worker returns the item, if it cannot run any. It travels in a header, because earlier queues refuse
+    /// Why the worker returns the item, if it cannot run any. It travels in a header, because older queues refuse
     /// unknown members.
     pub worker_error: Option<String>,
     /// The change time (`ctime`) of each published file, by its name. Only a worker in the queue's process sets it.
@@ -522,10 +522,10 @@ impl Report {
     }
 
     /// Adds the CPU time and memory of the attempt. They are left out if the queue that has given
-    /// out the item is of an earlier version, because that would refuse the report.
+    /// out the item runs an older binary, because that would refuse the report.
     #[must_use]
     pub fn with_usage(self, item: &Item, usage: Option<Usage>) -> Self {
-        // Earlier versions do not say when an attempt has begun.
+        // Older binaries do not say when an attempt has begun.
         let is_accepted = item.started_at > WallMs::ZERO;
         Self {
             usage: usage.filter(|_| is_accepted),

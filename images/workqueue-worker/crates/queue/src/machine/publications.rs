@@ -31,12 +31,12 @@ use timestamps::WallMs;
 
 use super::layout::Layout;
 use super::message::PlannedOutput;
-use super::store::changed_runs::ChangedRuns;
+use super::store::changed_submissions::ChangedSubmissions;
 use super::store::summary::Summary;
 use super::store::{key, read, remove_each, write};
 use super::view::View;
-use crate::id::{self, Digest, ItemId, RunName};
-use crate::item::{File, Item, Origin, Run};
+use crate::id::{self, Digest, ItemId, SubmissionName};
+use crate::item::{File, Item, Origin, SubmissionStatus};
 use crate::records::Records;
 
 /// Owns the records of published files during a transaction.
@@ -46,7 +46,7 @@ pub(super) struct Publications<'a> {
     /// Numbers the publications, in one sequence with items and submissions.
     summary: &'a mut Summary,
     /// The submissions, by which the results of `reduce` stages rank.
-    runs: &'a mut ChangedRuns,
+    runs: &'a mut ChangedSubmissions,
     now: WallMs,
 }
 
@@ -99,7 +99,7 @@ impl<'a> Publications<'a> {
         layout: &'a Layout,
         records: &'a mut dyn Records,
         summary: &'a mut Summary,
-        runs: &'a mut ChangedRuns,
+        runs: &'a mut ChangedSubmissions,
         now: WallMs,
     ) -> Self {
         Self {
@@ -226,10 +226,10 @@ impl<'a> Publications<'a> {
             .pipeline
             .stages
             .iter()
-            .filter(|it| it.collects_runs())
+            .filter(|it| it.is_reduce())
             .any(|stage| item.root == id::below(&item.run, &stage.name));
         if item.is_of_reduce()
-            && let Some(run) = self.run(&item.run)?
+            && let Some(run) = self.submission(&item.run)?
             && (run.sequence > 0 || run.overtaken)
         {
             rank.origin = Some(Origin {
@@ -244,7 +244,7 @@ impl<'a> Publications<'a> {
         Ok(rank)
     }
 
-    fn run(&mut self, name: &RunName) -> Result<Option<&Run>> {
+    fn submission(&mut self, name: &SubmissionName) -> Result<Option<&SubmissionStatus>> {
         Ok(self.runs.get_mut(self.records, name)?.map(|run| &*run))
     }
 

@@ -19,7 +19,6 @@
 
 mod adoption;
 pub(super) mod cache;
-pub(super) mod call;
 mod current;
 pub(super) mod expired_sources;
 pub(super) mod inheritance;
@@ -30,6 +29,7 @@ mod replay;
 pub(super) mod requeue;
 mod reroute;
 mod reuse;
+pub(super) mod submitting;
 pub(super) mod superseded;
 pub(super) mod versions;
 mod withdraw;

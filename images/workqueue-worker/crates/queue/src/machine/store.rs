@@ -1,6 +1,6 @@
 //! Reads and writes records as JSON. [`key`] lists all kinds of records.
 
-pub(super) mod changed_runs;
+pub(super) mod changed_submissions;
 pub(super) mod key;
 pub(super) mod remembered;
 pub(super) mod stage_record;

@@ -7,14 +7,14 @@ use timestamps::WallMs;
 
 use super::Transaction;
 use super::message::{Again, Receipt, Reply, Submission, Submitted};
-use super::reruns::call::Call;
 use super::reruns::inheritance::Inheritance;
 use super::reruns::requeue::{make_again, why_not_renewable};
+use super::reruns::submitting::Submitting;
 use super::reruns::versions::Versions;
 use super::store::key;
 use super::store::remembered::is_remembered;
 use super::view::View;
-use crate::id::{ID_BYTES_MAX, RunName};
+use crate::id::{ID_BYTES_MAX, SubmissionName};
 use crate::item::{Content, File, Item};
 use crate::name::is_inside;
 
@@ -31,7 +31,7 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
         "" => format!("run-{}", transaction.summary.last_sequence() + 1).into(),
         _ => submission.run,
     };
-    let is_open = transaction.run(&name)?.map(|run| run.open);
+    let is_open = transaction.submission(&name)?.map(|run| run.open);
     for submitted in &submission.items {
         if let Some(reason) =
             why_refused(transaction.view(), submitted, &name, is_open == Some(false))?
@@ -40,10 +40,10 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
         }
     }
     if is_open.is_none() {
-        transaction.open_run(&name)?;
+        transaction.open_submission(&name)?;
     }
 
-    let mut call = Call::new(&name, is_open != Some(false));
+    let mut call = Submitting::new(&name, is_open != Some(false));
     (call.parts, call.inheritance) = transaction.cache.take_parts(&name);
     call.has_invalidations = submission.items.iter().any(|it| it.version.is_some())
         && Versions::new(transaction.records).has_invalidations()?;
@@ -53,7 +53,7 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
         known: 0,
     };
     // A `reduce` inherits from the item that ends last, which may be the submission itself.
-    let mut last = Item::for_run(&name);
+    let mut last = Item::for_submission(&name);
     let may_inherit = submission.items.iter().all(allows_inheritance);
     for mut submitted in submission.items {
         let rerun = call.rerun_for(transaction, &submitted)?;
@@ -77,7 +77,7 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
                 make_again(transaction, &item.id, again)?;
             }
             if !rerun.forced.is_empty() {
-                call.repeat_results_of_run(transaction, &item.id, &rerun.forced)?;
+                call.repeat_results_of_submission(transaction, &item.id, &rerun.forced)?;
             }
         } else if item.remember && is_remembered(transaction.records, transaction.now, &item.id)? {
             receipt.known += 1;
@@ -86,7 +86,7 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
             transaction.enter_all(&item)?;
         }
     }
-    if let Some(run) = transaction.run(&name)? {
+    if let Some(run) = transaction.submission(&name)? {
         run.submitted += receipt.new;
     }
     for held in call.held.values() {
@@ -96,14 +96,14 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
         call.inheritance = Inheritance::default();
     }
     if submission.more {
-        for changed in call.held.keys().chain(&call.refreshed_runs) {
+        for changed in call.held.keys().chain(&call.refreshed_submissions) {
             call.parts.forget(changed);
         }
         transaction
             .cache
             .keep_parts(name, call.parts, call.inheritance);
     } else {
-        transaction.close_run(&last)?;
+        transaction.close_submission(&last)?;
         call.inheritance.apply(transaction, &name)?;
     }
     Ok(Reply::Submitted(receipt))
@@ -134,7 +134,7 @@ fn update_known(transaction: &mut Transaction<'_>, submitted: &Item) -> Result<(
 fn why_refused(
     view: View<'_>,
     submitted: &Submitted,
-    run: &RunName,
+    run: &SubmissionName,
     is_closed: bool,
 ) -> Result<Option<String>> {
     if let Some(stage) = &submitted.again_from
@@ -184,7 +184,7 @@ fn allows_inheritance(item: &Submitted) -> bool {
             .is_some_and(|it| it.renews && it.inherits)
 }
 
-fn fresh(submitted: Submitted, run: &RunName, now: WallMs) -> Item {
+fn fresh(submitted: Submitted, run: &SubmissionName, now: WallMs) -> Item {
     let in_ms = |wait: u64| match wait {
         0 => WallMs::ZERO,
         _ => now + Duration::from_millis(wait),

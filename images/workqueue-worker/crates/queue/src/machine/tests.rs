@@ -397,7 +397,7 @@ fn a_submission_is_reduced_in_rounds() {
         items: last,
     }));
     work(&mut bench);
-    let Reply::Run(run) = bench.ask(Request::Run("all".into())) else {
+    let Reply::SubmissionStatus(run) = bench.ask(Request::SubmissionStatus("all".into())) else {
         panic!()
     };
     assert_eq!((run.left, run.dead, run.open), (0, 0, false));
@@ -506,7 +506,7 @@ fn a_submission_that_is_cancelled_has_ended() {
         run: Some("r".into()),
         ..Choice::default()
     }));
-    let Reply::Run(run) = bench.ask(Request::Run("r".into())) else {
+    let Reply::SubmissionStatus(run) = bench.ask(Request::SubmissionStatus("r".into())) else {
         panic!()
     };
     assert_eq!((run.open, run.left, run.cancelled), (false, 0, 1));

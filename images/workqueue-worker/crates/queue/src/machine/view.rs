@@ -7,7 +7,7 @@ use super::layout::Layout;
 use super::store::stage_record::StageRecord;
 use super::store::summary::Summary;
 use super::store::{key, read};
-use crate::id::{self, ItemId, RunName, StageName};
+use crate::id::{self, ItemId, StageName, SubmissionName};
 use crate::item::{Item, State};
 use crate::pipeline::StagePosition;
 use crate::records::{Records, key_after};
@@ -97,10 +97,10 @@ impl<'a> View<'a> {
     }
 
     /// The results of the `reduce` stages for a submission, with the items that follow from them.
-    pub(super) fn results_of_run(self, run: &RunName) -> Result<Vec<Item>> {
+    pub(super) fn results_of_submission(self, run: &SubmissionName) -> Result<Vec<Item>> {
         let mut results = Vec::new();
         for stage in &self.layout.pipeline.stages {
-            if !stage.collects_runs() {
+            if !stage.is_reduce() {
                 continue;
             }
             // Without a command, only the items after the stage have records.

@@ -5,7 +5,7 @@ use anyhow::Result;
 use super::group::GroupId;
 use super::mixed_routes::has_mixed_routes;
 use crate::cause::JoinFailure;
-use crate::id::{self, RunName};
+use crate::id::{self, SubmissionName};
 use crate::item::{Group, Item, Part, State};
 use crate::list::List;
 use crate::machine::Transaction;
@@ -22,8 +22,8 @@ pub(crate) enum Departure {
 
 impl Transaction<'_> {
     /// Makes the `reduce` stages of a submission wait until [`Self::release_reduces`].
-    pub(crate) fn hold_reduces(&mut self, run: &RunName) -> Result<()> {
-        for id in GroupId::of_run(self.layout, run) {
+    pub(crate) fn hold_reduces(&mut self, run: &SubmissionName) -> Result<()> {
+        for id in GroupId::of_submission(self.layout, run) {
             id.enter(self.records)?;
         }
         Ok(())
@@ -31,7 +31,7 @@ impl Transaction<'_> {
 
     /// Ends a hold on the submission of `last`. The results of groups that are complete now inherit from that item.
     pub(crate) fn release_reduces(&mut self, last: &Item) -> Result<()> {
-        for id in GroupId::of_run(self.layout, &last.run) {
+        for id in GroupId::of_submission(self.layout, &last.run) {
             self.leave_group(&id, last, Departure::Normal)?;
         }
         Ok(())
@@ -102,13 +102,13 @@ impl Transaction<'_> {
         let mut group = id.load(self.records)?;
         if group.fired {
             // The group has not waited for the item, for example because its stage had other `needs`.
-            if !item.shared_with.contains(&id.run()) {
+            if !item.shared_with.contains(&id.submission()) {
                 self.routing.note_dropped_file();
             }
             return Ok(());
         }
 
-        self.cache.forget_parts(&id.run());
+        self.cache.forget_parts(&id.submission());
         let part = key::part(id.number, &id.scope, item);
         group.parts += u64::from(self.records.get(&part)?.is_none());
         write(self.records, &part, &item.files)?;
@@ -184,12 +184,16 @@ impl Transaction<'_> {
             files: taken.files,
             ..id.new_item(self.layout, last)
         };
-        if stage.collects_runs() {
+        if stage.is_reduce() {
             item.place.clear();
             item.root = item.id.clone();
             stage.name.as_str().clone_into(&mut item.name);
         }
-        if stage.collects_runs() && self.run(&id.run())?.is_some_and(|run| run.superseded) {
+        if stage.is_reduce()
+            && self
+                .submission(&id.submission())?
+                .is_some_and(|run| run.superseded)
+        {
             // The result would lack inputs, or overwrite a newer one.
             item.parts = taken.parts;
             return self.insert_ended(id.stage, item, State::Cancelled);

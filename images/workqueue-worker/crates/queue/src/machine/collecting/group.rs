@@ -3,7 +3,7 @@
 use anyhow::Result;
 use timestamps::WallMs;
 
-use crate::id::{self, ItemId, RunName};
+use crate::id::{self, ItemId, SubmissionName};
 use crate::item::{Group, Item, State};
 use crate::machine::layout::Layout;
 use crate::machine::store::key::{self, StageNumber};
@@ -44,7 +44,7 @@ impl GroupId {
         };
         let group_of = |scope: &str| Self::new(layout, stage, scope, on_dead);
         match per {
-            Scope::Run => item.runs().map(|run| group_of(run)).collect(),
+            Scope::Run => item.submissions().map(|run| group_of(run)).collect(),
             Scope::Root => vec![group_of(&item.root)],
         }
     }
@@ -62,7 +62,7 @@ impl GroupId {
     }
 
     /// The groups of a submission in all `reduce` stages.
-    pub(crate) fn of_run(layout: &Layout, run: &RunName) -> Vec<Self> {
+    pub(crate) fn of_submission(layout: &Layout, run: &SubmissionName) -> Vec<Self> {
         let mut groups = Vec::new();
         for (at, stage) in layout.pipeline.iter() {
             if let Kind::Gather { per, on_dead, .. } = stage.kind
@@ -75,7 +75,7 @@ impl GroupId {
     }
 
     /// The submission, if this is the group of a `reduce`.
-    pub(crate) fn run(&self) -> RunName {
+    pub(crate) fn submission(&self) -> SubmissionName {
         self.scope.as_str().into()
     }
 
@@ -98,8 +98,8 @@ impl GroupId {
     /// A new item for the parts of a group. It inherits from `last`, the item that has completed those parts.
     pub(super) fn new_item(&self, layout: &Layout, last: &Item) -> Item {
         let mut item = last.follower();
-        if layout.pipeline[self.stage].collects_runs() {
-            item.run = self.run();
+        if layout.pipeline[self.stage].is_reduce() {
+            item.run = self.submission();
             item.shared_with.clear();
         }
         item

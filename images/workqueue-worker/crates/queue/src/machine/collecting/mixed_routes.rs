@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 
 use super::group::GroupId;
-use crate::id::{RunName, StageName};
+use crate::id::{StageName, SubmissionName};
 use crate::item::{Group, Item, ShapeId, State};
 use crate::machine::Transaction;
 use crate::machine::layout::Layout;
@@ -34,7 +34,7 @@ pub(super) fn has_mixed_routes(view: View<'_>, id: &GroupId) -> Result<bool> {
     let layout = view.layout;
     let join = &layout.pipeline[id.stage];
     // `make` cancels the inputs that an edit affects.
-    if join.collects_runs() || !layout.shapes.has_changed() || layout.pipeline.discards_unfinished {
+    if join.is_reduce() || !layout.shapes.has_changed() || layout.pipeline.discards_unfinished {
         return Ok(false);
     }
     let family = view.family(&id.scope.as_str().into())?;
@@ -91,8 +91,8 @@ pub(crate) fn cancel_mixed_reduces(
     transaction: &mut Transaction<'_>,
     reduce: StagePosition,
 ) -> Result<()> {
-    for name in runs_with_mixed_routes(transaction.view(), reduce)? {
-        if let Some(run) = transaction.run(&name)? {
+    for name in submissions_with_mixed_routes(transaction.view(), reduce)? {
+        if let Some(run) = transaction.submission(&name)? {
             run.superseded = true;
             run.reduce_cancelled = true;
         }
@@ -101,8 +101,11 @@ pub(crate) fn cancel_mixed_reduces(
 }
 
 /// The submissions for which a rewired `reduce` waits, although some of their files have taken other routes.
-fn runs_with_mixed_routes(view: View<'_>, reduce: StagePosition) -> Result<Vec<RunName>> {
-    let mut waiting: BTreeMap<RunName, bool> = BTreeMap::new();
+fn submissions_with_mixed_routes(
+    view: View<'_>,
+    reduce: StagePosition,
+) -> Result<Vec<SubmissionName>> {
+    let mut waiting: BTreeMap<SubmissionName, bool> = BTreeMap::new();
     each(view.records, key::GROUP, |key, value| {
         if key::stage_of_group(key) == view.layout.number(reduce) {
             let group: Group = serde_json::from_slice(value)?;
@@ -131,7 +134,10 @@ fn runs_with_mixed_routes(view: View<'_>, reduce: StagePosition) -> Result<Vec<R
     };
     each(view.records, key::ITEM, |_, value| {
         let item: Item = serde_json::from_slice(value)?;
-        if !item.runs().any(|run| waiting.get(run) == Some(&false)) {
+        if !item
+            .submissions()
+            .any(|run| waiting.get(run) == Some(&false))
+        {
             return Ok(());
         }
         // A stage that was renamed has delivered its parts under the old name.
@@ -147,7 +153,7 @@ fn runs_with_mixed_routes(view: View<'_>, reduce: StagePosition) -> Result<Vec<R
         let is_renamed = is_gone(&item.stage) || successors.any(|it| is_gone(&it.stage));
         let fits = is_renamed
             || (funnel.explains(&item) && funnel.has_all_entries(std::slice::from_ref(&item)));
-        for run in item.runs() {
+        for run in item.submissions() {
             if let Some(is_mixed) = waiting.get_mut(run) {
                 *is_mixed |= !fits;
             }

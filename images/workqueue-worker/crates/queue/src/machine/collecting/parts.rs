@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::group::GroupId;
 use super::order::{byte_place, sort_by_name};
-use crate::id::{self, ItemId, RunName};
+use crate::id::{self, ItemId, SubmissionName};
 use crate::item::{File, Group, Item, Part};
 use crate::list::List;
 use crate::machine::store::key::{self, PartKey};
@@ -40,8 +40,8 @@ pub(crate) struct PartsByRoot(BTreeMap<ItemId, Vec<u8>>);
 /// The parts of earlier submissions, for all their stages or for one. `None` if some have expired.
 #[derive(Default)]
 pub(crate) struct PartCache {
-    pub(crate) by_run: BTreeMap<RunName, Option<PartsByRoot>>,
-    pub(crate) by_stage: BTreeMap<(StagePosition, RunName), Option<PartsByRoot>>,
+    pub(crate) by_submission: BTreeMap<SubmissionName, Option<PartsByRoot>>,
+    pub(crate) by_stage: BTreeMap<(StagePosition, SubmissionName), Option<PartsByRoot>>,
 }
 
 // === impl GroupId ===
@@ -256,8 +256,8 @@ impl PartsByRoot {
 // === impl PartCache ===
 
 impl PartCache {
-    pub(crate) fn forget(&mut self, run: &RunName) {
-        self.by_run.remove(run);
+    pub(crate) fn forget(&mut self, run: &SubmissionName) {
+        self.by_submission.remove(run);
         self.by_stage.retain(|(_, name), _| name != run);
     }
 }

@@ -8,7 +8,7 @@ use super::gather::Departure;
 use super::group::GroupId;
 use super::mixed_routes::cancel_mixed_reduces;
 use crate::id::ItemId;
-use crate::item::{Group, Item, Run, ShapeId, State};
+use crate::item::{Group, Item, ShapeId, State, SubmissionStatus};
 use crate::machine::Transaction;
 use crate::machine::store::{each, key, read, write};
 use crate::machine::view::View;
@@ -44,7 +44,7 @@ pub(crate) fn adopt_shape(transaction: &mut Transaction<'_>) -> Result<()> {
     for stage in layout.pipeline.positions().filter(|at| !kept.contains(at)) {
         cancel_orphaned_rounds(transaction, stage)?;
         let pipeline = &layout.pipeline;
-        if pipeline[stage].collects_runs() && !pipeline.discards_unfinished && previous.is_some() {
+        if pipeline[stage].is_reduce() && !pipeline.discards_unfinished && previous.is_some() {
             cancel_mixed_reduces(transaction, stage)?;
         }
     }
@@ -88,7 +88,7 @@ fn discard(transaction: &mut Transaction<'_>, id: &ItemId) -> Result<()> {
         .item(id)?
         .filter(|item| !item.state.is_final())
     {
-        transaction.supersede_run(&item.run)?;
+        transaction.supersede_submission(&item.run)?;
         // An intermediate step of a `reduce` is not among the items of its `root`.
         transaction.supersede(&item.root)?;
         transaction.cancel_unfinished(vec![item])?;
@@ -113,12 +113,12 @@ fn recount_groups(transaction: &mut Transaction<'_>, kept: &BTreeSet<StagePositi
                 .positions()
                 .find(|&at| transaction.layout.number(at) == key::stage_of_group(&key))
         };
-        let is_reduce = stage.is_some_and(|at| pipeline[at].collects_runs());
+        let is_reduce = stage.is_some_and(|at| pipeline[at].is_reduce());
         let scope = key::scope_of_group(&key);
         if !group.fired
             && group.pending == 0
             && (tally.pending > 0 || tally.dead > group.dead)
-            && let Some(run) = transaction.run(&scope.as_str().into())?
+            && let Some(run) = transaction.submission(&scope.as_str().into())?
         {
             // A new `reduce` would lack the results of the items that are done already.
             let lacks_results = tally.pending > 0 && run.done > 0;
@@ -143,7 +143,7 @@ fn recount_groups(transaction: &mut Transaction<'_>, kept: &BTreeSet<StagePositi
                 }
                 None => {
                     abandon(transaction, &scope)?;
-                    if let Some(run) = transaction.run(&scope.into())? {
+                    if let Some(run) = transaction.submission(&scope.into())? {
                         run.reduce_cancelled |= is_reduce;
                     }
                 }
@@ -189,9 +189,9 @@ fn tally_groups(view: View<'_>) -> Result<BTreeMap<Vec<u8>, Tally>> {
         return Ok(tallies);
     }
 
-    each(view.records, key::RUN, |key, value| {
-        if serde_json::from_slice::<Run>(value)?.open {
-            for id in GroupId::of_run(layout, &key::run_name(key)) {
+    each(view.records, key::SUBMISSION, |key, value| {
+        if serde_json::from_slice::<SubmissionStatus>(value)?.open {
+            for id in GroupId::of_submission(layout, &key::submission_name(key)) {
                 tallies.entry(id.key).or_default().pending += 1;
             }
         }
@@ -216,7 +216,7 @@ fn tally_groups(view: View<'_>) -> Result<BTreeMap<Vec<u8>, Tally>> {
 /// Leaves a group without a result, because its parts were collected for another pipeline. The next rerun of the
 /// input or submission `scope` collects them again.
 fn abandon(transaction: &mut Transaction<'_>, scope: &str) -> Result<()> {
-    if let Some(run) = transaction.run(&scope.into())? {
+    if let Some(run) = transaction.submission(&scope.into())? {
         run.superseded = true;
     } else if let Some(mut root) = transaction.view().item(&scope.into())? {
         root.created_in = ShapeId::UNKNOWN;

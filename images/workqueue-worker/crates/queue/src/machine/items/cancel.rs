@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use crate::id::{ItemId, RunName};
+use crate::id::{ItemId, SubmissionName};
 use crate::item::{Item, State};
 use crate::machine::Transaction;
 use crate::machine::message::{Changed, Choice, Reply};
@@ -26,12 +26,12 @@ impl Transaction<'_> {
         if let Some(run) = &choice.run {
             for root in shared_roots {
                 for item in self.view().family(&root)? {
-                    self.leave_runs(item, |name| name == run)?;
+                    self.leave_submissions(item, |name| name == run)?;
                 }
             }
         }
         if let (Some(run), None) = (&choice.run, &next) {
-            self.close_run(&Item::for_run(run))?;
+            self.close_submission(&Item::for_submission(run))?;
         }
         Ok(Reply::Changed(Changed { changed, next }))
     }
@@ -45,7 +45,7 @@ impl Transaction<'_> {
         }
 
         let now = self.now;
-        self.change_runs(&item, |run| {
+        self.change_submissions(&item, |run| {
             run.changed_at = now;
             run.dead = run.dead.saturating_sub(1);
             run.cancelled += 1;
@@ -58,8 +58,8 @@ impl Transaction<'_> {
     /// Cancels all that remains to be done for an old version.
     pub(crate) fn supersede(&mut self, root: &ItemId) -> Result<()> {
         if let Some(item) = self.view().family(root)?.pop() {
-            for run in item.runs() {
-                self.supersede_run(run)?;
+            for run in item.submissions() {
+                self.supersede_submission(run)?;
             }
         }
         // To cancel the last part of a join creates the item of that join.
@@ -68,11 +68,14 @@ impl Transaction<'_> {
     }
 
     /// Cancels the `reduce` stages of a submission.
-    pub(crate) fn supersede_run(&mut self, name: &RunName) -> Result<()> {
-        let collects = self.layout.pipeline.stages.iter().any(Stage::collects_runs);
-        if let Some(run) = self.run(name)?.filter(|run| collects && !run.superseded) {
+    pub(crate) fn supersede_submission(&mut self, name: &SubmissionName) -> Result<()> {
+        let collects = self.layout.pipeline.stages.iter().any(Stage::is_reduce);
+        if let Some(run) = self
+            .submission(name)?
+            .filter(|run| collects && !run.superseded)
+        {
             run.superseded = true;
-            while self.cancel_unfinished(self.view().results_of_run(name)?)? {}
+            while self.cancel_unfinished(self.view().results_of_submission(name)?)? {}
         }
         Ok(())
     }

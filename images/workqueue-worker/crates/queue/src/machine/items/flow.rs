@@ -3,8 +3,8 @@
 
 use anyhow::Result;
 
-use crate::id::{self, RunName};
-use crate::item::{Item, Run, State};
+use crate::id::{self, SubmissionName};
+use crate::item::{Item, State, SubmissionStatus};
 use crate::machine::Transaction;
 use crate::machine::collecting::order::place_below;
 use crate::name::hash;
@@ -12,12 +12,12 @@ use crate::pipeline::{Kind, StagePosition};
 
 impl Transaction<'_> {
     /// Begins a submission. The `reduce` stages wait until it is closed.
-    pub(crate) fn open_run(&mut self, name: &RunName) -> Result<()> {
-        let run = Run {
+    pub(crate) fn open_submission(&mut self, name: &SubmissionName) -> Result<()> {
+        let run = SubmissionStatus {
             open: true,
             created_at: self.now,
             changed_at: self.now,
-            ..Run::default()
+            ..SubmissionStatus::default()
         };
         self.runs.add(name.to_owned(), run);
         self.summary.next_sequence();
@@ -25,8 +25,8 @@ impl Transaction<'_> {
     }
 
     /// Closes a submission: no more items come to it.
-    pub(crate) fn close_run(&mut self, submission: &Item) -> Result<()> {
-        let Some(run) = self.run(&submission.run)?.filter(|run| run.open) else {
+    pub(crate) fn close_submission(&mut self, submission: &Item) -> Result<()> {
+        let Some(run) = self.submission(&submission.run)?.filter(|run| run.open) else {
             return Ok(());
         };
         run.open = false;
@@ -70,7 +70,7 @@ impl Transaction<'_> {
 
         let settings = &self.layout.pipeline[stage];
         // In all but the first of these stages, the command of a `join` runs under the id of this item.
-        let is_joined = settings.run.is_some() && !settings.collects_runs() && item.id != item.root;
+        let is_joined = settings.run.is_some() && !settings.is_reduce() && item.id != item.root;
         if settings.kind != Kind::Run && !is_joined {
             // The record makes the item known when it is submitted again.
             item.unrouted = self.routing.take_unrouted();
@@ -101,7 +101,7 @@ impl Transaction<'_> {
     /// Counts a file that no route of a `split` stage takes.
     pub(crate) fn count_unrouted(&mut self, stage: StagePosition, item: &Item) -> Result<()> {
         self.stage_record(stage).unrouted += 1;
-        self.change_runs(item, |run| run.unrouted += 1)?;
+        self.change_submissions(item, |run| run.unrouted += 1)?;
         let name = self.layout.pipeline[stage].name.clone();
         self.routing.note_unrouted(name);
         Ok(())
@@ -138,7 +138,7 @@ impl Transaction<'_> {
         };
         self.enter_groups(stage, &item)?;
         item.turn = self.next_turn(stage, &item)?;
-        self.change_runs(&item, |run| run.left += 1)?;
+        self.change_submissions(&item, |run| run.left += 1)?;
         self.enqueue(stage, item)
     }
 
@@ -152,7 +152,7 @@ impl Transaction<'_> {
         let Some(mut item) = self.admit(stage, item)? else {
             return Ok(());
         };
-        self.change_runs(&item, |run| *run.count(state) += 1)?;
+        self.change_submissions(&item, |run| *run.count(state) += 1)?;
         self.set_state(stage, &mut item, state, self.now.ticks())
     }
 

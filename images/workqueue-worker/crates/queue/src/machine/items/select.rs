@@ -3,10 +3,12 @@
 use anyhow::Result;
 
 use super::causes::cause_of;
-use crate::id::RunName;
+use crate::id::SubmissionName;
 use crate::item::{Content, File, Item, State};
 use crate::machine::Transaction;
-use crate::machine::message::{Changed, Choice, NamedRun, Page, Pause, Reply, RunList};
+use crate::machine::message::{
+    Changed, Choice, NamedSubmission, Page, Pause, Reply, SubmissionList,
+};
 use crate::machine::store::key;
 use crate::pipeline::StagePosition;
 use crate::records::key_after;
@@ -122,17 +124,20 @@ impl Transaction<'_> {
     }
 
     /// Lists submissions in the order of their names.
-    pub(crate) fn runs(&mut self, after: Option<&RunName>) -> Result<RunList> {
+    pub(crate) fn list_submissions(
+        &mut self,
+        after: Option<&SubmissionName>,
+    ) -> Result<SubmissionList> {
         // Submissions that this transaction has changed are only in memory.
         self.flush()?;
-        let [first, end] = key::all(key::RUN);
-        let from = after.map_or(first, |name| key_after(&key::run(name)));
+        let [first, end] = key::all(key::SUBMISSION);
+        let from = after.map_or(first, |name| key_after(&key::submission(name)));
         let records = self.records.scan(&from, &end, LOOKED_AT_MAX)?;
 
-        let mut list = RunList::default();
+        let mut list = SubmissionList::default();
         for (key, value) in &records {
-            list.submissions.push(NamedRun {
-                name: key::run_name(key),
+            list.submissions.push(NamedSubmission {
+                name: key::submission_name(key),
                 run: serde_json::from_slice(value)?,
             });
         }

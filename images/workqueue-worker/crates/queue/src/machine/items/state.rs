@@ -77,7 +77,7 @@ impl Transaction<'_> {
         let now = self.now;
         self.set_state(stage, &mut item, state, now.ticks())?;
 
-        self.change_runs(&item, |run| {
+        self.change_submissions(&item, |run| {
             run.left = run.left.saturating_sub(1);
             run.changed_at = now;
             *run.count(state) += 1;
@@ -97,7 +97,7 @@ impl Transaction<'_> {
         self.summary.retire_epoch(item.epoch);
         self.leases.remove(id);
 
-        self.change_runs(&item, |run| {
+        self.change_submissions(&item, |run| {
             *run.count(item.state) -= 1;
             run.unrouted = run.unrouted.saturating_sub(item.unrouted.len() as u64);
         })?;

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::id::{ItemId, RunName, StageName};
+use crate::id::{ItemId, StageName, SubmissionName};
 use crate::item::State;
 
 /// Chooses items. An item must fulfil all given conditions.
@@ -15,13 +15,13 @@ pub struct Choice {
     /// Name of a stage.
     pub stage: Option<StageName>,
     /// Name of a submission.
-    pub run: Option<RunName>,
+    pub run: Option<SubmissionName>,
     /// State of the items.
     pub state: Option<State>,
     /// Text that the reason or the output of the last failed attempt contains.
     pub error: Option<String>,
     /// Cause of dead-lettered items, as `/v1/causes` lists it.
-    // Earlier versions refuse fields that they do not know, so new ones are only sent if they are used.
+    // Older binaries refuse fields that they do not know, so new ones are only sent if they are used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// Text that the id or the name of a file contains. Upper and lower case are the same.

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
 use super::{ScaleQuery, unknown_stage_message};
-use crate::id::{RunName, StageName};
-use crate::item::{Run, State, is_default};
+use crate::id::{StageName, SubmissionName};
+use crate::item::{State, SubmissionStatus, is_default};
 
 /// What a user can do about a `join` or `reduce` that waits for dead-lettered items.
 pub const UNBLOCK: &str =
@@ -48,22 +48,24 @@ pub struct Cause {
 
 /// Submissions with their names.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
-pub struct RunList {
+#[schemars(rename = "RunList")]
+pub struct SubmissionList {
     /// The submissions.
-    pub submissions: Vec<NamedRun>,
+    pub submissions: Vec<NamedSubmission>,
     /// If there are more submissions: the name after which the next request continues.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next: Option<RunName>,
+    pub next: Option<SubmissionName>,
 }
 
 /// A submission with its name.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
-pub struct NamedRun {
+#[schemars(rename = "NamedRun")]
+pub struct NamedSubmission {
     /// Name of the submission.
-    pub name: RunName,
+    pub name: SubmissionName,
     /// Number of its items in each state.
     #[serde(flatten)]
-    pub run: Run,
+    pub run: SubmissionStatus,
 }
 
 /// Number of items in each stage and state.

@@ -8,7 +8,7 @@ use timestamps::WallMs;
 
 use super::variant::{variant_of, variant_of_row};
 use super::{Publication, Publications};
-use crate::id::{self, ItemId, RunName, Series, Variant};
+use crate::id::{self, ItemId, Series, SubmissionName, Variant};
 use crate::item::{File, Item, State};
 use crate::machine::message::{Published, PublishedFile, PublishedQuery};
 use crate::machine::store::key::{self, Owner};
@@ -21,7 +21,7 @@ struct Output {
     item: ItemId,
     /// The submission, if the file follows from its `reduce`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    run: Option<RunName>,
+    run: Option<SubmissionName>,
     /// The variant of the input. `None` if it is unknown, as in records from before variants were stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     variant: Option<Variant>,
@@ -97,9 +97,9 @@ impl Publications<'_> {
     }
 
     /// The files that only earlier submissions of the same series have published in or after a `reduce`.
-    pub(crate) fn obsolete_of_run(
+    pub(crate) fn obsolete_of_submission(
         &mut self,
-        run: &RunName,
+        run: &SubmissionName,
         results: &[Item],
         query: &PublishedQuery,
     ) -> Result<Vec<PublishedFile>> {
@@ -129,7 +129,7 @@ impl Publications<'_> {
     fn earlier_outputs(
         &mut self,
         owner: &Owner,
-        run: &RunName,
+        run: &SubmissionName,
         items: &[Item],
         query: &PublishedQuery,
     ) -> Result<Vec<Output>> {
@@ -164,7 +164,7 @@ impl Publications<'_> {
             let is_own = last.is_none_or(|last| last.item == output.item);
             // The result for entirely different inputs is no earlier version of this one.
             let is_related = match output.run.as_ref().filter(|other| *other != run) {
-                Some(other) => self.run(other)?.is_some_and(|it| it.overtaken),
+                Some(other) => self.submission(other)?.is_some_and(|it| it.overtaken),
                 None => true,
             };
             if is_own && is_related && self.may_prune(&output.file.directory) {
@@ -188,7 +188,7 @@ impl Publications<'_> {
         let earlier = self.view().item(&written_for)?;
         let series = match &earlier {
             Some(earlier) => self
-                .run(&earlier.run)?
+                .submission(&earlier.run)?
                 .map(|run| run.series.clone())
                 .unwrap_or_default(),
             None => Series::default(),
@@ -196,8 +196,10 @@ impl Publications<'_> {
 
         let variant = Some(variant_of(root));
         if output.variant.is_none() {
-            let is_same_series =
-                !series.is_empty() && self.run(&root.run)?.is_some_and(|run| run.series == series);
+            let is_same_series = !series.is_empty()
+                && self
+                    .submission(&root.run)?
+                    .is_some_and(|run| run.series == series);
             let is_row = root
                 .origin
                 .as_ref()
@@ -243,8 +245,8 @@ impl Publications<'_> {
     }
 
     /// The owner of the files that follow from the `reduce` stages of a submission.
-    fn series_of(&mut self, run: &RunName) -> Result<Option<Owner>> {
-        let run = self.run(run)?.filter(|run| !run.series.is_empty());
+    fn series_of(&mut self, run: &SubmissionName) -> Result<Option<Owner>> {
+        let run = self.submission(run)?.filter(|run| !run.series.is_empty());
         Ok(run.map(|run| Owner::Series(run.series.clone())))
     }
 

@@ -44,14 +44,14 @@ pub(crate) fn overwrite_of(view: View<'_>, item: &Item) -> Result<Option<Overwri
     Ok(None)
 }
 
-/// Earlier releases recorded no publications. Such a result is ambiguous if another version ran after it.
+/// Older binaries recorded no publications. Such a result is ambiguous if another version ran after it.
 fn has_later_sibling(view: View<'_>, item: &Item) -> Result<bool> {
     let layout = view.layout;
     let Some(stage) = layout.stage_of(item) else {
         return Ok(false);
     };
     let pipeline = &layout.pipeline;
-    if pipeline[stage].collects_runs() {
+    if pipeline[stage].is_reduce() {
         let from = key_after(&key::index(layout.number(stage), item));
         let [_, to] = key::all_items_in_state(layout.number(stage), State::Done);
         return Ok(!view.records.scan(&from, &to, 1)?.is_empty());

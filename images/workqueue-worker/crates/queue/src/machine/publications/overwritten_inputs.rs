@@ -85,7 +85,9 @@ impl Publications<'_> {
     fn have_same_input(&mut self, earlier: &Item, later: &Item) -> Result<bool> {
         if earlier.is_of_reduce() && later.is_of_reduce() {
             return Ok(earlier.run == later.run
-                || self.run(&earlier.run)?.is_some_and(|run| run.overtaken));
+                || self
+                    .submission(&earlier.run)?
+                    .is_some_and(|run| run.overtaken));
         }
         let roots = self
             .view()

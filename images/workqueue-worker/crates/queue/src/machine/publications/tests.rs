@@ -12,7 +12,7 @@ struct Fixture {
     layout: Layout,
     records: MemoryRecords,
     summary: Summary,
-    runs: ChangedRuns,
+    runs: ChangedSubmissions,
     /// The item whose worker is still writing.
     writer: Option<ItemId>,
 }
@@ -45,7 +45,7 @@ impl Fixture {
             layout: Layout::open(&records, pipeline, &mut summary).unwrap(),
             records,
             summary,
-            runs: ChangedRuns::default(),
+            runs: ChangedSubmissions::default(),
             writer: None,
         }
     }
@@ -94,7 +94,7 @@ impl Fixture {
     }
 
     /// The `reduce` of a submission, whose last part came from a source of its own.
-    fn total(&mut self, name: &str, run: Run) -> Item {
+    fn total(&mut self, name: &str, run: SubmissionStatus) -> Item {
         self.runs.add(name.into(), run);
         let id = id::below(name, "total");
         Item {
@@ -224,17 +224,17 @@ fn a_reduce_yields_to_a_later_submission_that_has_named_its_inputs() {
         let mut fixture = Fixture::new();
         let early = fixture.total(
             "early",
-            Run {
+            SubmissionStatus {
                 sequence: 1,
                 overtaken,
-                ..Run::default()
+                ..SubmissionStatus::default()
             },
         );
         let late = fixture.total(
             "late",
-            Run {
+            SubmissionStatus {
                 sequence: 2,
-                ..Run::default()
+                ..SubmissionStatus::default()
             },
         );
         fixture.publish(late, "sum", "late");

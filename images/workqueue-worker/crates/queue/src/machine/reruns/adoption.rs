@@ -7,7 +7,7 @@ use std::collections::btree_map::Entry;
 
 use anyhow::Result;
 
-use crate::id::{ItemId, RunName};
+use crate::id::{ItemId, SubmissionName};
 use crate::item::{Item, State};
 use crate::machine::Transaction;
 use crate::machine::collecting::group::{GroupId, remove_group};
@@ -23,9 +23,9 @@ pub(super) fn adopt_family(
     like: &Item,
     cache: &mut PartCache,
 ) -> Result<bool> {
-    let parts = match cache.by_run.entry(root.run.clone()) {
+    let parts = match cache.by_submission.entry(root.run.clone()) {
         Entry::Occupied(entry) => entry.into_mut(),
-        Entry::Vacant(entry) => entry.insert(parts_of_run(transaction, &root.run)?),
+        Entry::Vacant(entry) => entry.insert(parts_of_submission(transaction, &root.run)?),
     };
     let Some(parts) = parts else {
         return Ok(false);
@@ -34,9 +34,9 @@ pub(super) fn adopt_family(
     let family = transaction.view().family(&root.id)?;
     let is_finished = family.iter().all(Item::has_ended);
     for item in family {
-        let item = transaction.enter_run(item, &like.run)?;
+        let item = transaction.enter_submission(item, &like.run)?;
         if is_finished {
-            transaction.leave_runs(item, |name| *name != like.run)?;
+            transaction.leave_submissions(item, |name| *name != like.run)?;
         }
     }
     for Contribution { stage, part, files } in parts.take(&root.id)? {
@@ -55,7 +55,7 @@ pub(super) fn adopt_family(
 pub(super) fn remove_family(
     transaction: &mut Transaction<'_>,
     root: &ItemId,
-    run: &RunName,
+    run: &SubmissionName,
 ) -> Result<()> {
     let family = transaction.view().family(root)?;
     // The move settles the accounts of the earlier submission.
@@ -67,15 +67,18 @@ pub(super) fn remove_family(
 pub(super) fn move_items(
     transaction: &mut Transaction<'_>,
     family: &[Item],
-    run: &RunName,
+    run: &SubmissionName,
 ) -> Result<()> {
     for item in family {
-        let item = transaction.enter_run(item.clone(), run)?;
+        let item = transaction.enter_submission(item.clone(), run)?;
         // A `reduce` that still waits for the item would lack its results.
-        for name in item.runs().filter(|name| *name != run && !item.has_ended()) {
-            transaction.supersede_run(name)?;
+        for name in item
+            .submissions()
+            .filter(|name| *name != run && !item.has_ended())
+        {
+            transaction.supersede_submission(name)?;
         }
-        transaction.leave_runs(item, |name| name != run)?;
+        transaction.leave_submissions(item, |name| name != run)?;
     }
     Ok(())
 }
@@ -105,9 +108,9 @@ fn await_steps_again(transaction: &mut Transaction<'_>, root: &ItemId) -> Result
     let layout = transaction.layout;
     for (at, stage) in layout.pipeline.iter() {
         let has_steps =
-            stage.collects_runs() && matches!(stage.kind, Kind::Gather { fan: Some(_), .. });
+            stage.is_reduce() && matches!(stage.kind, Kind::Gather { fan: Some(_), .. });
         let mut later = layout.stages.gathers(at).iter();
-        if !has_steps || later.all(|it| layout.pipeline[*it].collects_runs()) {
+        if !has_steps || later.all(|it| layout.pipeline[*it].is_reduce()) {
             continue;
         }
         for state in State::CANCELLABLE {
@@ -125,12 +128,15 @@ fn await_steps_again(transaction: &mut Transaction<'_>, root: &ItemId) -> Result
     Ok(())
 }
 
-fn parts_of_run(transaction: &mut Transaction<'_>, run: &RunName) -> Result<Option<PartsByRoot>> {
-    if transaction.run(run)?.is_none() {
+fn parts_of_submission(
+    transaction: &mut Transaction<'_>,
+    run: &SubmissionName,
+) -> Result<Option<PartsByRoot>> {
+    if transaction.submission(run)?.is_none() {
         return Ok(None);
     }
     PartsByRoot::read(
         transaction.view(),
-        &GroupId::of_run(transaction.layout, run),
+        &GroupId::of_submission(transaction.layout, run),
     )
 }

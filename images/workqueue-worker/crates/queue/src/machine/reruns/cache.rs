@@ -9,7 +9,7 @@ use anyhow::Result;
 use serde_json::value::RawValue;
 
 use super::inheritance::Inheritance;
-use crate::id::{self, ItemId, RunName};
+use crate::id::{self, ItemId, SubmissionName};
 use crate::item::Item;
 use crate::machine::Transaction;
 use crate::machine::collecting::parts::PartCache;
@@ -24,7 +24,7 @@ pub(crate) struct ReduceCache {
     /// Large items by their ids, with only their first file and part.
     briefs: BTreeMap<ItemId, Item>,
     /// The name of an open submission, and the parts and results that it takes over from earlier ones.
-    parts: Option<(RunName, PartCache, Inheritance)>,
+    parts: Option<(SubmissionName, PartCache, Inheritance)>,
 }
 
 // === impl ReduceCache ===
@@ -38,32 +38,37 @@ impl ReduceCache {
         self.briefs.remove(id);
     }
 
-    pub(crate) fn take_parts(&mut self, call: &RunName) -> (PartCache, Inheritance) {
+    pub(crate) fn take_parts(&mut self, call: &SubmissionName) -> (PartCache, Inheritance) {
         self.parts
             .take_if(|(name, ..)| name == call)
             .map(|(_, parts, inheritance)| (parts, inheritance))
             .unwrap_or_default()
     }
 
-    pub(crate) fn keep_parts(&mut self, call: RunName, parts: PartCache, inheritance: Inheritance) {
+    pub(crate) fn keep_parts(
+        &mut self,
+        call: SubmissionName,
+        parts: PartCache,
+        inheritance: Inheritance,
+    ) {
         self.parts = Some((call, parts, inheritance));
     }
 
-    pub(crate) fn forget_parts(&mut self, run: &RunName) {
+    pub(crate) fn forget_parts(&mut self, run: &SubmissionName) {
         if let Some((_, parts, _)) = &mut self.parts {
             parts.forget(run);
         }
     }
 }
 
-/// Does the same as `View::results_of_run`, but shortens large items. Those must not be written back.
-pub(super) fn brief_results_of_run(
+/// Does the same as `View::results_of_submission`, but shortens large items. Those must not be written back.
+pub(super) fn brief_results_of_submission(
     transaction: &mut Transaction<'_>,
-    run: &RunName,
+    run: &SubmissionName,
 ) -> Result<Vec<Item>> {
     let pipeline = &transaction.layout.pipeline;
     let mut results = Vec::new();
-    for stage in pipeline.stages.iter().filter(|stage| stage.collects_runs()) {
+    for stage in pipeline.stages.iter().filter(|stage| stage.is_reduce()) {
         let id = id::below(run, &stage.name);
         let result = brief_item(transaction, &id)?;
         results.extend(transaction.view().family_of(&id, result)?);

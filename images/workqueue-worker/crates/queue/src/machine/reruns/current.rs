@@ -9,11 +9,11 @@ use anyhow::Result;
 use timestamps::WallMs;
 
 use super::adoption::{adopt_family, remove_family};
-use super::cache::brief_results_of_run;
-use super::call::Call;
+use super::cache::brief_results_of_submission;
 use super::expired_sources;
 use super::inheritance::Inheritance;
 use super::requeue::{make_again, try_again, why_not_renewable};
+use super::submitting::Submitting;
 use super::superseded::make_latest;
 use super::versions::Versions;
 use crate::id::ItemId;
@@ -23,7 +23,7 @@ use crate::machine::message::{Again, Version};
 use crate::machine::publications::overwrites::is_overwritten;
 use crate::pipeline::{Stage, StagePosition};
 
-impl Call {
+impl Submitting {
     /// Supersedes the previous version of `item`, and refreshes the results that the queue has for this one.
     pub(crate) fn make_current(
         &mut self,
@@ -37,7 +37,7 @@ impl Call {
         let sequence = *self
             .sequence
             .get_or_insert_with(|| transaction.summary.next_sequence());
-        if let Some(run) = transaction.run(&self.run)? {
+        if let Some(run) = transaction.submission(&self.run)? {
             run.sequence = sequence;
             run.series.clone_from(&version.series);
         }
@@ -70,7 +70,7 @@ impl Call {
 
         let renews = version.renews || version.joins;
         if self.is_open && !root.belongs_to(&self.run) && version.joins {
-            if let Some(run) = transaction.run(&self.run)? {
+            if let Some(run) = transaction.submission(&self.run)? {
                 run.submitted += 1;
             }
             if !adopt_family(transaction, &root, item, &mut self.parts)? {
@@ -91,12 +91,14 @@ impl Call {
         } else {
             &root.run
         };
-        let is_superseded = transaction.run(name)?.is_some_and(|run| run.superseded);
-        if self.refreshed_runs.insert(name.clone()) && !is_superseded {
-            if let Some(run) = transaction.run(name)? {
+        let is_superseded = transaction
+            .submission(name)?
+            .is_some_and(|run| run.superseded);
+        if self.refreshed_submissions.insert(name.clone()) && !is_superseded {
+            if let Some(run) = transaction.submission(name)? {
                 run.sequence = sequence;
             }
-            items.extend(brief_results_of_run(transaction, name)?);
+            items.extend(brief_results_of_submission(transaction, name)?);
         }
         self.refresh(transaction, items, item.origin.as_ref(), renews)
     }
@@ -143,20 +145,20 @@ impl Call {
     }
 
     /// Restarts the items in these stages that follow from the `reduce` of the input `id`, once for each call.
-    pub(crate) fn repeat_results_of_run(
+    pub(crate) fn repeat_results_of_submission(
         &mut self,
         transaction: &mut Transaction<'_>,
         id: &ItemId,
         stages: &[StagePosition],
     ) -> Result<()> {
         let run = transaction.view().indexed_item(id.as_bytes())?.run;
-        if !self.repeated_runs.insert(run.clone()) {
+        if !self.repeated_submissions.insert(run.clone()) {
             return Ok(());
         }
         let call_began_at = transaction
-            .run(&self.run)?
+            .submission(&self.run)?
             .map_or(WallMs::ZERO, |it| it.created_at);
-        for item in brief_results_of_run(transaction, &run)? {
+        for item in brief_results_of_submission(transaction, &run)? {
             let is_chosen = transaction
                 .layout
                 .stage_of(&item)
@@ -174,12 +176,12 @@ impl Call {
 /// Marks the submissions that have an earlier item from the source of `item`.
 fn overtake_source(transaction: &mut Transaction<'_>, source: &str, item: &Item) -> Result<()> {
     let stages = &transaction.layout.pipeline.stages;
-    if !stages.iter().any(Stage::collects_runs) {
+    if !stages.iter().any(Stage::is_reduce) {
         return Ok(());
     }
-    for name in expired_sources::runs_of(transaction.records, source)? {
+    for name in expired_sources::submissions_of(transaction.records, source)? {
         if name != item.run
-            && let Some(run) = transaction.run(&name)?
+            && let Some(run) = transaction.submission(&name)?
         {
             run.overtaken = true;
         }
@@ -189,7 +191,7 @@ fn overtake_source(transaction: &mut Transaction<'_>, source: &str, item: &Item)
         && let Some(previous) = transaction.view().family(&id)?.pop()
         && previous.run != item.run
     {
-        transaction.change_runs(&previous, |run| run.overtaken = true)?;
+        transaction.change_submissions(&previous, |run| run.overtaken = true)?;
     }
     Ok(())
 }

@@ -7,16 +7,16 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use crate::id::RunName;
+use crate::id::SubmissionName;
 use crate::machine::store::{each, key, read, write};
 use crate::records::Records;
 
-type RunNames = BTreeSet<RunName>;
+type SubmissionNames = BTreeSet<SubmissionName>;
 
 /// Records that the submission `run` has had an item from this source.
-pub(crate) fn add(records: &mut dyn Records, source: &str, run: &RunName) -> Result<()> {
+pub(crate) fn add(records: &mut dyn Records, source: &str, run: &SubmissionName) -> Result<()> {
     let key = key::expired_source(source);
-    let mut names: RunNames = read(records, &key)?.unwrap_or_default();
+    let mut names: SubmissionNames = read(records, &key)?.unwrap_or_default();
     if names.insert(run.clone()) {
         write(records, &key, &names)?;
     }
@@ -24,15 +24,15 @@ pub(crate) fn add(records: &mut dyn Records, source: &str, run: &RunName) -> Res
 }
 
 /// The submissions whose items from this source have expired.
-pub(super) fn runs_of(records: &dyn Records, source: &str) -> Result<RunNames> {
+pub(super) fn submissions_of(records: &dyn Records, source: &str) -> Result<SubmissionNames> {
     Ok(read(records, &key::expired_source(source))?.unwrap_or_default())
 }
 
 /// Forgets the inputs of all submissions but these.
-pub(crate) fn keep_only(records: &mut dyn Records, runs: &RunNames) -> Result<()> {
+pub(crate) fn keep_only(records: &mut dyn Records, runs: &SubmissionNames) -> Result<()> {
     let mut changes = Vec::new();
     each(records, key::EXPIRED_SOURCE, |key, value| {
-        let names: RunNames = serde_json::from_slice(value)?;
+        let names: SubmissionNames = serde_json::from_slice(value)?;
         if !names.is_subset(runs) {
             changes.push((key.to_vec(), &names & runs));
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 
 use super::reuse::Reusable;
-use crate::id::{self, RunName};
+use crate::id::{self, SubmissionName};
 use crate::item::{Item, State};
 use crate::machine::Transaction;
 use crate::pipeline::StagePosition;
@@ -16,7 +16,7 @@ use crate::pipeline::StagePosition;
 /// The finished inputs that an open submission has taken from one other. Losing this only reruns the `reduce` stages.
 #[derive(Default)]
 pub(crate) struct Inheritance {
-    earlier: Option<RunName>,
+    earlier: Option<SubmissionName>,
     inputs: u64,
     /// The stages that have other results for some input.
     changed: BTreeSet<StagePosition>,
@@ -37,13 +37,17 @@ impl Inheritance {
     }
 
     /// Finishes the items of the submission `name` that would only repeat earlier results. It must just have been closed.
-    pub(crate) fn apply(&self, transaction: &mut Transaction<'_>, name: &RunName) -> Result<()> {
+    pub(crate) fn apply(
+        &self,
+        transaction: &mut Transaction<'_>,
+        name: &SubmissionName,
+    ) -> Result<()> {
         let Some(earlier) = &self.earlier else {
             return Ok(());
         };
         for run in [earlier, name] {
             if transaction
-                .run(run)?
+                .submission(run)?
                 .is_none_or(|run| run.submitted != self.inputs)
             {
                 return Ok(());
@@ -54,7 +58,7 @@ impl Inheritance {
         let changed = pipeline.positions().filter(|at| self.changed.contains(at));
         let affected: BTreeSet<_> = changed.flat_map(|at| pipeline.stages_from(at)).collect();
         for (at, reduce) in pipeline.iter() {
-            if !reduce.collects_runs() || affected.contains(&at) {
+            if !reduce.is_reduce() || affected.contains(&at) {
                 continue;
             }
             for mut result in Reusable::of_reduce(transaction, earlier, &reduce.name)? {

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
-use super::cache::brief_results_of_run;
+use super::cache::brief_results_of_submission;
 use super::superseded::is_superseded;
-use crate::id::{self, ItemId, RunName};
+use crate::id::{self, ItemId, SubmissionName};
 use crate::item::{Content, Item, State};
 use crate::machine::Transaction;
 use crate::machine::collecting::group::GroupId;
@@ -30,7 +30,7 @@ pub(crate) fn known(transaction: &mut Transaction<'_>, ids: &[ItemId]) -> Result
         )));
     }
     let mut submitted = Vec::new();
-    let mut run_results: BTreeMap<RunName, KnownItem> = BTreeMap::new();
+    let mut submission_results: BTreeMap<SubmissionName, KnownItem> = BTreeMap::new();
     for id in ids {
         let Some(item) = transaction.view().item(id)? else {
             submitted.extend(remembered::progress(
@@ -40,14 +40,14 @@ pub(crate) fn known(transaction: &mut Transaction<'_>, ids: &[ItemId]) -> Result
             )?);
             continue;
         };
-        if !run_results.contains_key(&item.run) {
-            let items = brief_results_of_run(transaction, &item.run)?;
+        if !submission_results.contains_key(&item.run) {
+            let items = brief_results_of_submission(transaction, &item.run)?;
             let mut missing = layout.rewired_stages(&items);
             missing.extend(expired_reduces(transaction, &item.run, &items)?);
             let results = progress_of(transaction.view(), &items, &missing)?;
-            run_results.insert(item.run.clone(), results);
+            submission_results.insert(item.run.clone(), results);
         }
-        let results = run_results.entry(item.run.clone()).or_default();
+        let results = submission_results.entry(item.run.clone()).or_default();
         let family = transaction.view().family_of(id, Some(item.clone()))?;
         let mut own = progress_of(
             transaction.view(),
@@ -159,16 +159,16 @@ fn warnings(view: View<'_>) -> Vec<String> {
 /// The `reduce` stages whose results have expired and are missing in `results`. Replayed inputs can outlive them.
 pub(super) fn expired_reduces(
     transaction: &mut Transaction<'_>,
-    run: &RunName,
+    run: &SubmissionName,
     results: &[Item],
 ) -> Result<Vec<StagePosition>> {
     let expired_before = transaction.summary.expired_before();
     let mut stages = Vec::new();
     if transaction
-        .run(run)?
+        .submission(run)?
         .is_some_and(|it| it.created_at < expired_before)
     {
-        for id in GroupId::of_run(transaction.layout, run) {
+        for id in GroupId::of_submission(transaction.layout, run) {
             let group = id.load(transaction.records)?;
             let result = id::below(run, transaction.layout.stage_name(id.stage));
             let is_result =

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use super::cache::brief_results_of_run;
+use super::cache::brief_results_of_submission;
 use super::known::{IDS_MAX, expired_reduces};
 use crate::machine::Transaction;
 use crate::machine::message::{Published, PublishedFile, PublishedQuery, Reply};
@@ -47,8 +47,8 @@ pub(crate) fn published(
     }
 
     for name in runs {
-        let results = brief_results_of_run(transaction, &name)?;
-        let has_succeeded = transaction.run(&name)?.is_some_and(|run| {
+        let results = brief_results_of_submission(transaction, &name)?;
+        let has_succeeded = transaction.submission(&name)?.is_some_and(|run| {
             !run.open && !run.superseded && run.left + run.dead + run.cancelled == 0
         });
         if query.current {
@@ -58,7 +58,7 @@ pub(crate) fn published(
         {
             for mut file in transaction
                 .publications()
-                .obsolete_of_run(&name, &results, query)?
+                .obsolete_of_submission(&name, &results, query)?
             {
                 if needed.contains(&path_of(&file)) {
                     continue;

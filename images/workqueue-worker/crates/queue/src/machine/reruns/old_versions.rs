@@ -7,8 +7,8 @@ use anyhow::Result;
 use serde::Deserialize;
 
 use super::cache::ReduceCache;
-use crate::id::{self, ItemId, RunName};
-use crate::item::{Item, Origin, Run};
+use crate::id::{self, ItemId, SubmissionName};
+use crate::item::{Item, Origin, SubmissionStatus};
 use crate::machine::Transaction;
 use crate::machine::collecting::group::remove_group;
 use crate::machine::message::{Changed, Reply};
@@ -21,34 +21,34 @@ use crate::records::Records;
 struct Header {
     id: ItemId,
     root: ItemId,
-    run: RunName,
+    run: SubmissionName,
     #[serde(default)]
-    shared_with: Vec<RunName>,
+    shared_with: Vec<SubmissionName>,
     origin: Option<Origin>,
 }
 
 /// The submissions, by name.
-type Runs = BTreeMap<RunName, Run>;
+type Runs = BTreeMap<SubmissionName, SubmissionStatus>;
 
 /// Removes replaced results of the submissions that ended longer than `retention` ago.
 pub(crate) fn forget_replaced(
     transaction: &mut Transaction<'_>,
     retention: Duration,
 ) -> Result<Reply> {
-    let runs = all_runs(transaction)?;
-    let mut old_runs = runs.clone();
-    old_runs.retain(|_, run| {
+    let runs = all_submissions(transaction)?;
+    let mut old_submissions = runs.clone();
+    old_submissions.retain(|_, run| {
         let age = transaction.now.since(run.changed_at);
         !run.open && run.left + run.dead == 0 && age > retention
     });
 
     let mut changed = 0;
-    if !old_runs.is_empty() {
+    if !old_submissions.is_empty() {
         *transaction.cache = ReduceCache::default();
-        for root in replaced_inputs(transaction.records, &runs, &old_runs)? {
+        for root in replaced_inputs(transaction.records, &runs, &old_submissions)? {
             changed += forget_scope(transaction, &root, &transaction.view().family(&root)?)?;
         }
-        changed += forget_reduces_without_inputs(transaction, &old_runs)?;
+        changed += forget_reduces_without_inputs(transaction, &old_submissions)?;
     }
     Ok(Reply::Changed(Changed {
         changed,
@@ -63,7 +63,7 @@ pub(crate) fn forget_inputs(transaction: &mut Transaction<'_>, ids: &[ItemId]) -
     for root in ids {
         changed += forget_scope(transaction, root, &transaction.view().family(root)?)?;
     }
-    let mut runs = all_runs(transaction)?;
+    let mut runs = all_submissions(transaction)?;
     runs.retain(|_, run| !run.open && run.left + run.dead == 0);
     changed += forget_reduces_without_inputs(transaction, &runs)?;
     Ok(Reply::Changed(Changed {
@@ -72,12 +72,12 @@ pub(crate) fn forget_inputs(transaction: &mut Transaction<'_>, ids: &[ItemId]) -
     }))
 }
 
-fn all_runs(transaction: &mut Transaction<'_>) -> Result<Runs> {
+fn all_submissions(transaction: &mut Transaction<'_>) -> Result<Runs> {
     // Some changes of this transaction are only in memory.
     transaction.flush()?;
     let mut runs = Runs::new();
-    each(transaction.records, key::RUN, |key, value| {
-        let name = key::run_name(key);
+    each(transaction.records, key::SUBMISSION, |key, value| {
+        let name = key::submission_name(key);
         runs.insert(name, serde_json::from_slice(value)?);
         Ok(())
     })?;
@@ -96,8 +96,12 @@ fn forget_reduces_without_inputs(transaction: &mut Transaction<'_>, runs: &Runs)
     Ok(changed)
 }
 
-/// The ids of the inputs in `old_runs` of which a call with the same arguments has submitted another version since.
-fn replaced_inputs(records: &dyn Records, runs: &Runs, old_runs: &Runs) -> Result<Vec<ItemId>> {
+/// The ids of the inputs in `old_submissions` of which a call with the same arguments has submitted another version since.
+fn replaced_inputs(
+    records: &dyn Records,
+    runs: &Runs,
+    old_submissions: &Runs,
+) -> Result<Vec<ItemId>> {
     let mut latest: BTreeMap<u64, u64> = BTreeMap::new();
     each_header(records, |item| {
         if let Some((input, sequence)) = item.version(runs) {
@@ -108,7 +112,7 @@ fn replaced_inputs(records: &dyn Records, runs: &Runs, old_runs: &Runs) -> Resul
 
     let mut replaced = Vec::new();
     each_header(records, |item| {
-        if let Some((input, sequence)) = item.version(old_runs)
+        if let Some((input, sequence)) = item.version(old_submissions)
             && sequence < latest[&input]
         {
             replaced.push(item.id);
@@ -117,12 +121,12 @@ fn replaced_inputs(records: &dyn Records, runs: &Runs, old_runs: &Runs) -> Resul
     Ok(replaced)
 }
 
-/// For each of `old_runs` that has no input left: the ids of its `reduce` items and their followers.
+/// For each of `old_submissions` that has no input left: the ids of its `reduce` items and their followers.
 fn reduces_without_inputs(
     records: &dyn Records,
-    old_runs: &Runs,
-) -> Result<BTreeMap<RunName, Vec<ItemId>>> {
-    let mut reduces: BTreeMap<RunName, Vec<ItemId>> = BTreeMap::new();
+    old_submissions: &Runs,
+) -> Result<BTreeMap<SubmissionName, Vec<ItemId>>> {
+    let mut reduces: BTreeMap<SubmissionName, Vec<ItemId>> = BTreeMap::new();
     let mut with_inputs = BTreeSet::new();
     each_header(records, |item| {
         if item.is_of_reduce() {
@@ -132,7 +136,7 @@ fn reduces_without_inputs(
             with_inputs.extend(item.shared_with);
         }
     })?;
-    reduces.retain(|run, _| old_runs.contains_key(run) && !with_inputs.contains(run));
+    reduces.retain(|run, _| old_submissions.contains_key(run) && !with_inputs.contains(run));
     Ok(reduces)
 }
 

@@ -8,17 +8,17 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 
 use super::adoption::{move_items, remove_items};
-use super::call::{Call, Rerun};
 use super::reuse::{Outputs, Reusable};
+use super::submitting::{Rerun, Submitting};
 use super::withdraw::Withdrawn;
-use crate::id::{ItemId, RunName};
+use crate::id::{ItemId, SubmissionName};
 use crate::item::{Item, State};
 use crate::machine::Transaction;
 use crate::machine::collecting::group::GroupId;
 use crate::machine::layout::Layout;
 use crate::pipeline::{Kind, StagePosition};
 
-impl Call {
+impl Submitting {
     /// Replays the input `id`, unless all its items fit the pipeline.
     pub(crate) fn replay(
         &mut self,
@@ -36,7 +36,7 @@ impl Call {
         let moves = may_move
             && (rerun.joins
                 || layout.has_lost_reduces(&root)
-                || transaction.run(&root.run)?.is_none());
+                || transaction.submission(&root.run)?.is_none());
         let is_stale = |item: &Item| {
             layout.is_outdated(item) || ((moves || rerun.repeats) && layout.has_other_shape(item))
         };
@@ -86,7 +86,7 @@ impl Call {
         family: &[Item],
         changed: &BTreeSet<StagePosition>,
     ) -> Result<()> {
-        for name in root.runs() {
+        for name in root.submissions() {
             let submission = Item {
                 run: name.clone(),
                 root: name.as_str().into(),
@@ -101,7 +101,7 @@ impl Call {
             for item in family {
                 withdrawn.add(item);
             }
-            for id in GroupId::of_run(transaction.layout, name) {
+            for id in GroupId::of_submission(transaction.layout, name) {
                 let group = id.load(transaction.records)?;
                 // A group that has its result ignores the parts that are delivered again.
                 let keeps_result = group.fired && !changed.contains(&id.stage);
@@ -118,7 +118,7 @@ impl Call {
 fn is_forced(layout: &Layout, family: &[Item], forced: &[StagePosition]) -> bool {
     forced.iter().map(|&at| &layout.pipeline[at]).any(|stage| {
         matches!(stage.kind, Kind::Gather { fan: Some(_), .. })
-            || (!stage.collects_runs() && family.iter().any(|item| item.stage == stage.name))
+            || (!stage.is_reduce() && family.iter().any(|item| item.stage == stage.name))
     })
 }
 
@@ -126,19 +126,18 @@ fn is_forced(layout: &Layout, family: &[Item], forced: &[StagePosition]) -> bool
 fn join_call(
     transaction: &mut Transaction<'_>,
     family: &[Item],
-    name: &RunName,
+    name: &SubmissionName,
     rewired: &BTreeSet<StagePosition>,
 ) -> Result<()> {
-    if let Some(run) = transaction.run(name)? {
+    if let Some(run) = transaction.submission(name)? {
         run.submitted += 1;
     }
     let pipeline = &transaction.layout.pipeline;
-    if family.iter().all(Item::has_ended) || rewired.iter().any(|&at| pipeline[at].collects_runs())
-    {
+    if family.iter().all(Item::has_ended) || rewired.iter().any(|&at| pipeline[at].is_reduce()) {
         return move_items(transaction, family, name);
     }
     for item in family {
-        transaction.enter_run(item.clone(), name)?;
+        transaction.enter_submission(item.clone(), name)?;
     }
     Ok(())
 }
@@ -176,10 +175,7 @@ fn with_rerouting_reduces(
 ) -> BTreeSet<StagePosition> {
     // The items after a `reduce` belong to no input, and only its next result routes them anew.
     let pipeline = &layout.pipeline;
-    for at in pipeline
-        .positions()
-        .filter(|&at| pipeline[at].collects_runs())
-    {
+    for at in pipeline.positions().filter(|&at| pipeline[at].is_reduce()) {
         if pipeline
             .stages_from(at)
             .iter()

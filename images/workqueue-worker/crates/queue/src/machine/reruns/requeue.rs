@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use super::call::{Call, Rerun};
+use super::submitting::{Rerun, Submitting};
 use super::withdraw::withdraw_results;
 use crate::id::ItemId;
 use crate::item::{Group, Item, State};
@@ -110,7 +110,7 @@ fn reroute_input(transaction: &mut Transaction<'_>, root: &ItemId) -> Result<()>
     if root.is_of_reduce() {
         return try_again(transaction, &root.id);
     }
-    let mut call = Call::new(&root.run, false);
+    let mut call = Submitting::new(&root.run, false);
     let rerun = Rerun {
         joins: false,
         repeats: true,
@@ -121,8 +121,8 @@ fn reroute_input(transaction: &mut Transaction<'_>, root: &ItemId) -> Result<()>
     // The input may reach a `reduce` that the other inputs of its submission have missed.
     let mut idle_reduces = BTreeSet::new();
     for id in root
-        .runs()
-        .flat_map(|run| GroupId::of_run(transaction.layout, run))
+        .submissions()
+        .flat_map(|run| GroupId::of_submission(transaction.layout, run))
     {
         let group = id.load(transaction.records)?;
         if group.pending == 0 || group.fired {
@@ -161,7 +161,7 @@ fn restart(transaction: &mut Transaction<'_>, stage: StagePosition, mut item: It
         return pass_on_again(transaction, stage, item);
     }
 
-    transaction.change_runs(&item, |run| {
+    transaction.change_submissions(&item, |run| {
         run.left += 1;
         *run.count(item.state) -= 1;
         run.unrouted = run.unrouted.saturating_sub(item.unrouted.len() as u64);
@@ -223,7 +223,7 @@ pub(crate) fn make_again(
         for item in &first_items {
             chosen.extend(transaction.view().followers_of(&item.id, &item.root)?);
         }
-        chosen.extend(transaction.view().results_of_run(&known.run)?);
+        chosen.extend(transaction.view().results_of_submission(&known.run)?);
         chosen.extend(first_items);
         let is_missing = |item: &Item| matches!(item.state, State::Dead | State::Cancelled);
         chosen.retain(|item| is_missing(item) || layout.is_outdated(item));
@@ -310,7 +310,7 @@ pub(crate) fn why_not_renewable(view: View<'_>, item: &Item) -> Result<Option<St
             let gather = &layout.pipeline[group_id.stage].name;
             return Ok(Some(format!(
                 "item {} was not requeued, because stage {gather} has used its results, and the other \
-                 inputs of {gather} have expired or were not stored by an earlier version; `touch` the \
+                 inputs of {gather} have expired or were not stored by an older binary; `touch` the \
                  submitted files and submit them again",
                 item.id
             )));
@@ -320,7 +320,7 @@ pub(crate) fn why_not_renewable(view: View<'_>, item: &Item) -> Result<Option<St
 }
 
 /// Whether everything that came from a submitted item can be made again from its beginning. This also
-/// works for a `join` of an earlier version, which has not stored the parts that it has joined.
+/// works for a `join` of an older binary, which has not stored the parts that it has joined.
 fn can_start_over(view: View<'_>, root: &ItemId) -> Result<bool> {
     let Some(submitted) = view.item(root)? else {
         return Ok(false);

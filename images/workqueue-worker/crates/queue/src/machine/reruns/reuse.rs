@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 
 use super::reroute::Traces;
-use crate::id::{self, RunName, StageName};
+use crate::id::{self, StageName, SubmissionName};
 use crate::item::{File, Item, Part, State};
 use crate::machine::Transaction;
 use crate::machine::collecting::group::GroupId;
@@ -117,12 +117,12 @@ impl Reusable {
     /// The reusable items of a submission's `reduce`, and those that came from it, in the order of their stages.
     pub(super) fn of_reduce(
         transaction: &mut Transaction<'_>,
-        run: &RunName,
+        run: &SubmissionName,
         reduce: &StageName,
     ) -> Result<Vec<Reusable>> {
         let root = Item {
             id: id::below(run, reduce),
-            ..Item::for_run(run)
+            ..Item::for_submission(run)
         };
         let family = transaction.view().family(&root.id)?;
         let received = Received::read(transaction, &root, &family, &mut PartCache::default())?;
@@ -293,7 +293,7 @@ impl Received {
     ) -> Result<Received> {
         let layout = transaction.layout;
         let mut received = Received::default();
-        let has_run = transaction.run(&root.run)?.is_some();
+        let has_run = transaction.submission(&root.run)?.is_some();
         let scope_in = |shape, name: &StageName| layout.shapes.stage(shape, name)?.scope;
         for item in family {
             let is_result_of_join = !item.parts.is_empty()

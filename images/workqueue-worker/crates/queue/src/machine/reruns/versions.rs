@@ -10,7 +10,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
-use crate::id::{ItemId, RunName, StageName};
+use crate::id::{ItemId, StageName, SubmissionName};
 use crate::item::{Item, State};
 use crate::machine::message::Version;
 use crate::machine::store::{key, read, remove_each, write};
@@ -33,7 +33,7 @@ pub(crate) struct Invalidation {
 struct Mark {
     #[serde(rename = "at_ms")]
     at: WallMs,
-    run: RunName,
+    run: SubmissionName,
     /// An item that this call has rerun itself.
     item: ItemId,
 }
@@ -83,7 +83,7 @@ impl<'a> Versions<'a> {
     /// Records the stages that the submission `run` invalidates with its item `id`.
     pub(crate) fn invalidate(
         &mut self,
-        run: &RunName,
+        run: &SubmissionName,
         id: &ItemId,
         version: &Version,
         now: WallMs,

@@ -56,7 +56,7 @@ fn result_of(view: View<'_>, group_id: &GroupId, item: &Item) -> Result<Item> {
     if let Some(result) = view.item(&id)? {
         return Ok(result);
     }
-    let root = if stage.collects_runs() {
+    let root = if stage.is_reduce() {
         id.clone()
     } else {
         group_id.scope.as_str().into()
@@ -81,7 +81,7 @@ impl Withdrawn {
         group: &Group,
         item: &Item,
     ) -> Result<()> {
-        transaction.cache.forget_parts(&id.run());
+        transaction.cache.forget_parts(&id.submission());
         if group.fired {
             id.change(transaction.records, |group| {
                 group.fired = false;

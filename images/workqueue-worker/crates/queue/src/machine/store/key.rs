@@ -6,7 +6,7 @@ use std::str::Utf8Error;
 use anyhow::Result;
 use timestamps::WallMs;
 
-use crate::id::{self, ItemId, RunName, Series};
+use crate::id::{self, ItemId, Series, SubmissionName};
 use crate::item::{Item, Part, State};
 use crate::notify::EventNumber;
 
@@ -196,16 +196,16 @@ pub(crate) fn read_time(bytes: &[u8]) -> WallMs {
     WallMs::new(read_number(bytes))
 }
 
-/// Kind of the records of [`run`].
-pub(crate) const RUN: u8 = b'r';
+/// Kind of the records of [`submission`].
+pub(crate) const SUBMISSION: u8 = b'r';
 
 /// A submission.
-pub(crate) fn run(name: &RunName) -> Vec<u8> {
-    text(RUN, name)
+pub(crate) fn submission(name: &SubmissionName) -> Vec<u8> {
+    text(SUBMISSION, name)
 }
 
 /// The name of a submission, from its key.
-pub(crate) fn run_name(key: &[u8]) -> RunName {
+pub(crate) fn submission_name(key: &[u8]) -> SubmissionName {
     String::from_utf8_lossy(&key[1..]).as_ref().into()
 }
 
@@ -292,7 +292,7 @@ pub(crate) fn stage_of_group(key: &[u8]) -> StageNumber {
 pub(crate) const PART: u8 = b'p';
 
 /// A part that waits in a group for the others. The record has its files, and the key says where they
-/// came from. Keys of earlier versions end after the id.
+/// came from. Keys of older binaries end after the id.
 pub(crate) fn part(stage: StageNumber, scope: &str, item: &Item) -> Vec<u8> {
     part_of(stage, scope, [&item.id, &item.place, &item.root])
 }

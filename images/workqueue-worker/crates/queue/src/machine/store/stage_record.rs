@@ -131,7 +131,7 @@ impl StageRecord {
     }
 }
 
-/// Reads the numbers of items of a stage. An earlier version has stored fewer states.
+/// Reads the numbers of items of a stage. An older binary has stored fewer states.
 fn read_counts<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<[u64; State::ALL.len()], D::Error> {

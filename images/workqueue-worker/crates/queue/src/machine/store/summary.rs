@@ -34,7 +34,7 @@ pub(crate) struct Summary {
     /// Number of events that were not delivered yet.
     #[serde(default)]
     events: u64,
-    /// The shape of the pipeline that was last in use. Earlier releases do not store it.
+    /// The shape of the pipeline that was last in use. Older binaries do not store it.
     #[serde(default)]
     shape: Option<ShapeId>,
     /// Items that ended before this time may have expired.

@@ -207,7 +207,7 @@ impl World {
         }
     }
 
-    fn run(&mut self, count: usize) {
+    fn submission(&mut self, count: usize) {
         let ids: Vec<String> = (0..count)
             .map(|at| "i".repeat(at % 4) + &at.to_string())
             .collect();
@@ -236,7 +236,9 @@ impl World {
             if round % 10 > 0 {
                 continue;
             }
-            let Reply::Run(run) = self.bench.ask(Request::Run("all".into())) else {
+            let Reply::SubmissionStatus(run) =
+                self.bench.ask(Request::SubmissionStatus("all".into()))
+            else {
                 panic!()
             };
             if run.left + run.dead == 0 {
@@ -272,7 +274,7 @@ impl World {
 fn everything_is_joined_once_whatever_breaks() {
     for seed in testing::rng::seeds(12) {
         println!("TEST_SEED={seed}");
-        World::new(seed, None).run(12 + (seed % 20) as usize);
+        World::new(seed, None).submission(12 + (seed % 20) as usize);
     }
 }
 
@@ -288,7 +290,7 @@ fn planted_bugs_are_found() {
     ]
     .map(|bug| {
         let finds = |seed: &u64| {
-            let run = || World::new(*seed, Some(bug)).run(12);
+            let run = || World::new(*seed, Some(bug)).submission(12);
             std::panic::catch_unwind(std::panic::AssertUnwindSafe(run)).is_err()
         };
         (bug, (1..50).find(finds))

@@ -120,7 +120,7 @@ impl Client {
         let inputs = ending.known.iter().flat_map(|it| &it.inputs);
         ending.dead = inputs.filter(|it| it.has_failed).count() as u64;
         for name in &self.awaited.submissions {
-            let status = project.ask(ask::Run(name.clone()));
+            let status = project.ask(ask::SubmissionStatus(name.clone()));
             ending.dead += status.dead;
             ending.awaited.push((name.clone(), status));
         }
@@ -145,8 +145,11 @@ impl Client {
         let mut submissions = Vec::new();
         for (name, mut known) in by_name {
             known.name = name;
-            match project.bench.ask(ask::Run(known.name.clone()).into()) {
-                Reply::Run(status) => known.status = status,
+            match project
+                .bench
+                .ask(ask::SubmissionStatus(known.name.clone()).into())
+            {
+                Reply::SubmissionStatus(status) => known.status = status,
                 _ if known.has_expired() => {}
                 _ => continue,
             }
@@ -219,16 +222,9 @@ impl Client {
         }
     }
 
-    fn cancel_others(&self, project: &mut Project, submissions: &[RunName]) {
-        if self
-            .call
-            .queue
-            .pipeline
-            .stages
-            .iter()
-            .any(Stage::collects_runs)
-        {
-            for other in project.ask(ask::Runs(None)).submissions {
+    fn cancel_others(&self, project: &mut Project, submissions: &[SubmissionName]) {
+        if self.call.queue.pipeline.stages.iter().any(Stage::is_reduce) {
+            for other in project.ask(ask::Submissions(None)).submissions {
                 if other.run.left + other.run.dead > 0 && !submissions.contains(&other.name) {
                     project.ask(ask::Cancel(Choice {
                         run: Some(other.name),

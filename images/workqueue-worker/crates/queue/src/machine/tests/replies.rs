@@ -21,8 +21,8 @@ fn each_request_gets_its_own_type_of_reply() {
         ..Submission::default()
     };
     let receipt = typed_reply(bench, ask::Submit(submission));
-    typed_reply(bench, ask::Run(receipt.run));
-    typed_reply(bench, ask::Runs(None));
+    typed_reply(bench, ask::SubmissionStatus(receipt.run));
+    typed_reply(bench, ask::Submissions(None));
     typed_reply(bench, ask::Item("x".into()));
     typed_reply(bench, ask::Known(vec!["x".into()]));
     typed_reply(bench, ask::List(Choice::default()));

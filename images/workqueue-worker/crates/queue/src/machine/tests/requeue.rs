@@ -122,7 +122,9 @@ impl World {
     fn result(&mut self) -> String {
         for _ in 0..100_000 {
             self.step(false);
-            let Reply::Run(run) = self.bench.ask(Request::Run("all".into())) else {
+            let Reply::SubmissionStatus(run) =
+                self.bench.ask(Request::SubmissionStatus("all".into()))
+            else {
                 panic!()
             };
             if run.left == 0 {
@@ -249,7 +251,7 @@ fn a_part_is_made_again_for_a_join_of_an_earlier_version() {
     };
     assert_eq!(work(&mut bench, "a").len(), 2);
 
-    // Earlier versions have not stored the parts of a join.
+    // Older binaries have not stored the parts of a join.
     let mut result = bench.item("x>join").unwrap();
     assert_eq!(result.parts.len(), 2);
     result.parts = crate::List::default();
@@ -290,7 +292,7 @@ fn usage_is_stored_for_failed_and_successful_attempts() {
     assert_eq!(item.started_at, bench.now - Duration::from_millis(30));
     assert_eq!(item.attempts[0].usage, usage(5));
 
-    // A queue of an earlier version does not say when the attempt has begun, and refuses new fields.
+    // An older queue does not say when the attempt has begun, and refuses new fields.
     let old = Item {
         started_at: WallMs::ZERO,
         ..item

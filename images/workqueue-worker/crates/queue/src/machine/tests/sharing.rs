@@ -66,7 +66,7 @@ fn finish(bench: &mut Bench, item: &Item) {
 }
 
 /// Runs all items but the last step of each `reduce`. Returns those steps by their submissions.
-fn work_until_books(bench: &mut Bench) -> BTreeMap<RunName, Item> {
+fn work_until_books(bench: &mut Bench) -> BTreeMap<SubmissionName, Item> {
     let mut books = BTreeMap::new();
     while let Some(item) = bench.claim(1).pop() {
         if item.stage == "book" && !item.partial {

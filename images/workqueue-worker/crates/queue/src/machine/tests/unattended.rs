@@ -198,13 +198,13 @@ fn simulate(seed: u64) {
         );
     }
     let has_report = states.get(&format!("{run}>report")) == Some(&State::Done);
-    let Reply::Run(run) = bench.ask(Request::Run(run)) else {
+    let Reply::SubmissionStatus(run) = bench.ask(Request::SubmissionStatus(run)) else {
         panic!()
     };
     assert_eq!(run.left + run.dead, 0, "{states:?}");
     if history
         .iter()
-        .all(|stages| stages.iter().any(Stage::collects_runs))
+        .all(|stages| stages.iter().any(Stage::is_reduce))
     {
         assert!(has_report || run.reduce_cancelled, "{states:?}");
     }

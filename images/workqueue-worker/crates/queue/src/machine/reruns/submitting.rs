@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
-use super::cache::brief_results_of_run;
+use super::cache::brief_results_of_submission;
 use super::inheritance::Inheritance;
 use super::versions::Versions;
-use crate::id::{ItemId, RunName};
+use crate::id::{ItemId, SubmissionName};
 use crate::item::Item;
 use crate::machine::Transaction;
 use crate::machine::collecting::parts::PartCache;
@@ -16,8 +16,8 @@ use crate::pipeline::{Kind, StagePosition};
 
 /// The state of one request that submits items.
 #[derive(Default)]
-pub(crate) struct Call {
-    pub(crate) run: RunName,
+pub(crate) struct Submitting {
+    pub(crate) run: SubmissionName,
     pub(crate) is_open: bool,
     /// The rank of the versions that this request submits. The first version draws the number.
     pub(crate) sequence: Option<u64>,
@@ -26,12 +26,12 @@ pub(crate) struct Call {
     pub(crate) has_invalidations: bool,
     pub(crate) inheritance: Inheritance,
     /// The submissions whose `reduce` results were checked.
-    pub(crate) refreshed_runs: BTreeSet<RunName>,
+    pub(crate) refreshed_submissions: BTreeSet<SubmissionName>,
     /// The submissions whose `reduce` results were restarted for `again_from`.
-    pub(crate) repeated_runs: BTreeSet<RunName>,
+    pub(crate) repeated_submissions: BTreeSet<SubmissionName>,
     /// The submissions whose `reduce` stages wait until all inputs of the request are replayed, each with the item from
     /// which their results inherit.
-    pub(crate) held: BTreeMap<RunName, Item>,
+    pub(crate) held: BTreeMap<SubmissionName, Item>,
 }
 
 /// The request of a call for an input that the queue knows.
@@ -48,8 +48,8 @@ pub(crate) struct Rerun {
     pub(crate) forced: Vec<StagePosition>,
 }
 
-impl Call {
-    pub(crate) fn new(run: &RunName, is_open: bool) -> Self {
+impl Submitting {
+    pub(crate) fn new(run: &SubmissionName, is_open: bool) -> Self {
         Self {
             run: run.to_owned(),
             is_open,
@@ -108,7 +108,7 @@ impl Call {
 
         let mut items = transaction.view().family(id)?;
         if let Some(run) = items.first().map(|item| item.run.clone()) {
-            items.extend(brief_results_of_run(transaction, &run)?);
+            items.extend(brief_results_of_submission(transaction, &run)?);
         }
 
         let mut stages = BTreeSet::new();

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 
 use super::{key, read};
-use crate::id::RunName;
-use crate::item::Run;
+use crate::id::SubmissionName;
+use crate::item::SubmissionStatus;
 use crate::records::Records;
 
 /// A submission in here is newer than its record, which is not read again until the submission is taken out.
 #[derive(Default)]
-pub(crate) struct ChangedRuns(BTreeMap<RunName, Run>);
+pub(crate) struct ChangedSubmissions(BTreeMap<SubmissionName, SubmissionStatus>);
 
-impl ChangedRuns {
+impl ChangedSubmissions {
     /// Adds a submission that has no record yet.
-    pub(crate) fn add(&mut self, name: RunName, run: Run) {
+    pub(crate) fn add(&mut self, name: SubmissionName, run: SubmissionStatus) {
         self.0.insert(name, run);
     }
 
@@ -23,10 +23,10 @@ impl ChangedRuns {
     pub(crate) fn get_mut(
         &mut self,
         records: &dyn Records,
-        name: &RunName,
-    ) -> Result<Option<&mut Run>> {
+        name: &SubmissionName,
+    ) -> Result<Option<&mut SubmissionStatus>> {
         if !self.0.contains_key(name)
-            && let Some(run) = read(records, &key::run(name))?
+            && let Some(run) = read(records, &key::submission(name))?
         {
             self.0.insert(name.to_owned(), run);
         }
@@ -34,7 +34,7 @@ impl ChangedRuns {
     }
 
     /// Takes out all submissions. The caller must write them.
-    pub(crate) fn take_all(&mut self) -> BTreeMap<RunName, Run> {
+    pub(crate) fn take_all(&mut self) -> BTreeMap<SubmissionName, SubmissionStatus> {
         std::mem::take(&mut self.0)
     }
 }
