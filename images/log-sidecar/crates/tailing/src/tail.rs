@@ -19,7 +19,7 @@
 //! | Which upload is due? | `schedule` | `uploads` |
 //! | May a file be closed, forgotten or deleted? | `retention` | `release`, `remove` |
 //!
-//! `inventory` owns the logs. A scan walks through all of them, while checks and uploads use its sorted lists.
+//! `inventory` owns the logs, and journals their changes. A scan walks through all of them, while checks and uploads use its sorted lists.
 //! The time is an argument, and nothing here waits, so that a simulation can play any order of events.
 
 mod assign;
@@ -43,6 +43,7 @@ mod order;
 mod owners;
 mod poll;
 mod recent;
+mod record;
 mod release;
 mod remove;
 mod repeats;
@@ -70,7 +71,7 @@ use timestamps::{MonotonicMs, WallMs};
 
 use crate::disk::{Disk, Inode};
 use crate::generation::Cause;
-use crate::journal::{Entry, Journal, JournalState};
+use crate::journal::{Journal, JournalState};
 use crate::save::Part;
 use crate::store::Fencing;
 pub use held::HeldFile;
@@ -251,7 +252,7 @@ impl<D: Disk> Tail<D> {
     /// store.
     pub fn note_store(&mut self, url: String, fencing: Fencing) {
         if self.stores.insert(url.clone(), fencing) != Some(fencing) {
-            self.known.journal.write(&Entry::Store { url, fencing });
+            self.known.record_store(url, fencing);
         }
     }
 

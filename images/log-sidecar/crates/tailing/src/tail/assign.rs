@@ -193,8 +193,7 @@ impl<D: Disk> Tail<D> {
             scans: self.scans.count(),
             cause: Cause::Overwritten,
         });
-        let slot = self.known.add(generation, state, now);
-        self.known.write(slot);
+        self.known.add(generation, state, now);
         self.scans.request();
     }
 
@@ -244,7 +243,6 @@ impl<D: Disk> Tail<D> {
         followed.polled_at = now.monotonic - now.wall.since(written_at).min(self.policy().age);
         let slot = self.known.add(generation, State::Followed(followed), now);
         self.known.owners.claim(inode, slot);
-        self.known.write(slot);
         slot
     }
 
@@ -268,7 +266,7 @@ impl<D: Disk> Tail<D> {
         let Some(log) = self.known.logs.get_mut(&slot) else {
             return;
         };
-        let generation = &mut log.generation;
+        let generation = &log.generation;
         // A copy may lack lines that were saved.
         let known_end = generation
             .content
@@ -276,17 +274,13 @@ impl<D: Disk> Tail<D> {
             .map(|content| content.end)
             .unwrap_or(generation.saved)
             .min(generation.saved);
-        let is_renamed = generation.path != path;
-        generation.path = path.to_owned();
         let edge = match generation.tail.end == known_end {
             true => generation.tail,
             false => Window::nothing(),
         };
         let followed = Followed::new(file, known_end, edge);
         log.apply(Event::Found(followed), now.monotonic, self.scans.count());
-        if is_renamed {
-            self.known.write(slot);
-        }
+        self.known.rename(slot, path);
         self.poll_file(slot, now);
     }
 
@@ -317,18 +311,7 @@ impl<D: Disk> Tail<D> {
             .ok()
             .flatten()
             .unwrap_or_else(Window::nothing);
-        let generation = &mut log.generation;
-        if known_end < generation.saved {
-            generation.content = content;
-            generation.tail = edge;
-            if generation.signature.end > known_end {
-                generation.signature = edge;
-            }
-        }
-        generation.inode = stat.inode;
-        generation.path = path.to_owned();
-        generation.modified_at = stat.modified_at;
-        generation.resume_content(file.as_ref());
+        let generation = &log.generation;
         debug!(
             target: COPY_LOG_TARGET,
             path = %path.display(),
@@ -338,11 +321,23 @@ impl<D: Disk> Tail<D> {
             "found a known log under a new name"
         );
         log.recent = None;
-        let followed = Followed::new(Some(file), known_end, edge);
+        let followed = Followed::new(Some(Arc::clone(&file)), known_end, edge);
         log.apply(Event::Found(followed), now.monotonic, self.scans.count());
         self.known.unidentified.remove(&stat.inode);
         self.known.owners.claim(stat.inode, slot);
-        self.known.write(slot);
+        self.known.update(slot, |generation| {
+            if known_end < generation.saved {
+                generation.content = content;
+                generation.tail = edge;
+                if generation.signature.end > known_end {
+                    generation.signature = edge;
+                }
+            }
+            generation.inode = stat.inode;
+            generation.path = path.to_owned();
+            generation.modified_at = stat.modified_at;
+            generation.resume_content(file.as_ref());
+        });
         self.poll_file(slot, now);
     }
 }

@@ -177,11 +177,8 @@ impl<D: Disk> Tail<D> {
         // Without a time of birth, another file may have the number by now.
         let new_path =
             (inode.born_at > WallNs::ZERO).then(|| self.neighbours.find(&self.disk, &path, inode));
-        match new_path.flatten().zip(self.known.logs.get_mut(&slot)) {
-            Some((new_path, log)) => {
-                log.generation.path = new_path;
-                self.known.write(slot);
-            }
+        match new_path.flatten() {
+            Some(new_path) => self.known.rename(slot, &new_path),
             None => self.release(slot, Event::Vanished, now),
         }
     }
@@ -213,7 +210,7 @@ impl<D: Disk> Tail<D> {
         {
             let bytes = unidentified.stat.size.max(unidentified.found.stat.size);
             self.incidents
-                .count_loss(&self.known.journal, inode, &path, Cause::Gone, bytes);
+                .count_loss(self.known.journal(), inode, &path, Cause::Gone, bytes);
             if unidentified.stat.inode == inode {
                 self.incidents
                     .report_of(Incident::DeletedWhileClosed, inode, &path);

@@ -7,14 +7,17 @@
 //! 2. The entries of an item depend only on the item, the time and the [`Schedule`], which changes only through
 //!    [`Inventory::reschedule`].
 //! 3. A file belongs to at most one log (`owners`).
+//! 4. Adding, updating and removing a log writes to the journal. `record` allows no other lasting change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 
 use timestamps::MonotonicMs;
 
+use super::incidents::Incidents;
 use super::indexed::Indexed;
-use super::log::{Log, State};
+use super::log::{Event, Log, State};
 use super::lookup::View;
 use super::owners::Owners;
 use super::scans::ScanCount;
@@ -22,8 +25,9 @@ use super::schedule::Schedule;
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Policy, Slot};
 use crate::disk::{File, Inode};
-use crate::generation::Generation;
-use crate::journal::{Entry, Journal};
+use crate::generation::{Gap, Generation};
+use crate::journal::{self, Entry, Journal};
+use crate::store::Fencing;
 
 /// All files that log-sidecar knows.
 pub(super) struct Inventory<F> {
@@ -32,7 +36,7 @@ pub(super) struct Inventory<F> {
     /// Files that are not assigned to a log yet.
     pub(super) unidentified: Indexed<Inode, UnidentifiedFile<F>>,
     pub(super) owners: Owners,
-    pub(super) journal: Arc<Journal>,
+    journal: Arc<Journal>,
     schedule: Schedule,
     next_slot: Slot,
     /// See [`View::name_lengths`].
@@ -80,6 +84,11 @@ impl<F: File> Inventory<F> {
         }
     }
 
+    /// For the totals of lost bytes, which belong to no log.
+    pub(super) fn journal(&self) -> &Arc<Journal> {
+        &self.journal
+    }
+
     pub(super) fn schedule(&self) -> &Schedule {
         &self.schedule
     }
@@ -98,7 +107,15 @@ impl<F: File> Inventory<F> {
         self.next_slot
     }
 
+    /// Adds a log that the journal does not have yet.
     pub(super) fn add(&mut self, generation: Generation, state: State<F>, now: Now) -> Slot {
+        let slot = self.resume(generation, state, now);
+        self.write(slot);
+        slot
+    }
+
+    /// Adds a log from the journal.
+    pub(super) fn resume(&mut self, generation: Generation, state: State<F>, now: Now) -> Slot {
         let slot = self.next_slot;
         self.next_slot = slot.next();
         let log = Log::new(generation, state, now.monotonic);
@@ -114,17 +131,48 @@ impl<F: File> Inventory<F> {
         self.owners.release(log.generation.inode, slot);
     }
 
-    /// Writes the state of a log to the journal. During an upload, the journal has a newer state than this one,
-    /// so the write is postponed until the upload ends.
-    pub(super) fn write(&mut self, slot: Slot) {
+    /// Changes the record of a log.
+    pub(super) fn update<T>(
+        &mut self,
+        slot: Slot,
+        change: impl FnOnce(&mut Generation) -> T,
+    ) -> Option<T> {
+        let log = self.logs.get_mut(&slot)?;
+        let is_uploading = log.is_uploading();
+        Some(log.generation.change(&self.journal, is_uploading, change))
+    }
+
+    /// Records the new path of a log's file.
+    pub(super) fn rename(&mut self, slot: Slot, path: &Path) {
+        if self
+            .logs
+            .get(&slot)
+            .is_some_and(|log| log.generation.path != path)
+        {
+            self.update(slot, |generation| path.clone_into(&mut generation.path));
+        }
+    }
+
+    /// Leaves a log without its file. After a crash, the journal must know how much was seen.
+    pub(super) fn release_file(&mut self, slot: Slot, event: Event<F>, now: Now, scans: ScanCount) {
         let Some(log) = self.logs.get_mut(&slot) else {
             return;
         };
-        log.is_unwritten = log.is_uploading();
-        if !log.is_unwritten {
-            let generation = Box::new(log.generation.clone());
-            self.journal.write(&Entry::Generation(generation));
+        log.recent = None;
+        log.apply(event, now.monotonic, scans);
+        self.write(slot);
+    }
+
+    pub(super) fn remove(&mut self, slot: Slot) {
+        self.disown(slot);
+        if let Some(log) = self.logs.remove(&slot) {
+            self.discard(&log.generation);
         }
+    }
+
+    /// Removes a generation from the journal.
+    pub(super) fn discard(&self, generation: &Generation) {
+        self.journal.write(&Entry::Forgotten(generation.dir()));
     }
 
     /// Writes to the journal how much of a lost file is unsaved, so that the loss is counted after a crash.
@@ -133,6 +181,55 @@ impl<F: File> Inventory<F> {
         if generation.is_some_and(|it| it.seen > it.saved) {
             self.write(slot);
         }
+    }
+
+    /// Writes the changes of a log that an upload or a full volume has held back.
+    pub(super) fn catch_up(&mut self, slot: Slot) {
+        if self
+            .logs
+            .get(&slot)
+            .is_some_and(|log| log.generation.is_postponed())
+        {
+            self.write(slot);
+        }
+    }
+
+    /// Counts the bytes of a log that can no longer be read.
+    pub(super) fn record_loss(&mut self, slot: Slot, gap: Gap, incidents: &mut Incidents) {
+        if let Some(Log { generation, .. }) = self.logs.get(&slot) {
+            incidents.count_loss(
+                &self.journal,
+                generation.inode,
+                &generation.path,
+                gap.cause,
+                gap.bytes,
+            );
+            self.update(slot, |generation| generation.gaps.push(gap));
+        }
+    }
+
+    pub(super) fn record_store(&self, url: String, fencing: Fencing) {
+        self.journal.write(&Entry::Store { url, fencing });
+    }
+
+    /// Rewrites the journal if most of its lines are outdated.
+    pub(super) fn compact_if_long(
+        &self,
+        stores: &BTreeMap<String, Fencing>,
+        incidents: &Incidents,
+    ) {
+        if self.journal.is_long() {
+            let generations = self.logs.values().map(|log| &*log.generation);
+            self.journal.compact(journal::entries(
+                generations,
+                stores,
+                incidents.lost_bytes(),
+            ));
+        }
+    }
+
+    fn write(&mut self, slot: Slot) {
+        self.update(slot, |_| ());
     }
 
     /// Lets a log that has lost its file wait for further scans, counted from `scans`.

@@ -9,6 +9,7 @@ use timestamps::MonotonicMs;
 use super::lookup_hash::LookupHash;
 use super::names::file_name;
 use super::recent::Recent;
+use super::record::Record;
 use super::scans::ScanCount;
 use super::tickets::Ticket;
 use crate::disk::{Destination, Found, Source, Stat, Window};
@@ -21,7 +22,7 @@ const COMPARED_BYTES: u64 = 512 * 1024;
 /// A log from its first line until it is rotated, emptied or deleted.
 pub(super) struct Log<F> {
     /// The log's record in the journal: which content is saved, and how the file is found again.
-    pub(super) generation: Generation,
+    pub(super) generation: Record,
     pub(super) state: State<F>,
     /// The last bytes of the log, if they are in memory.
     pub(super) recent: Option<Box<Recent>>,
@@ -34,8 +35,6 @@ pub(super) struct Log<F> {
     pub(super) grown_at: MonotonicMs,
     /// Since when the oldest unsaved bytes have been waiting.
     pub(super) due_since: Option<MonotonicMs>,
-    /// Whether a change during an upload or on a full volume still has to be written to the journal.
-    pub(super) is_unwritten: bool,
     /// Progress of the check that the log is complete in the store, which precedes deleting the file.
     pub(super) proof: Proof,
     /// How rotation has replaced the log, according to the last search.
@@ -311,7 +310,7 @@ impl<F> Followed<F> {
 impl<F> Log<F> {
     pub(super) fn new(generation: Generation, state: State<F>, now: MonotonicMs) -> Self {
         Self {
-            generation,
+            generation: Record::new(generation),
             state,
             recent: None,
             lookup_hash: LookupHash::new(&[]),
@@ -319,7 +318,6 @@ impl<F> Log<F> {
             is_unwatched: false,
             grown_at: now,
             due_since: None,
-            is_unwritten: false,
             proof: Proof::Unchecked,
             rotation: Rotation::None,
             rotated_at: None,
@@ -509,7 +507,7 @@ impl<F> Log<F> {
         if let Some(followed) = self.state.followed_mut() {
             followed.trust = Trust::Comparing;
             followed.stat.modified_at = UNCERTAIN_TIME;
-            self.generation.modified_at = UNCERTAIN_TIME;
+            self.generation.mark_uncertain();
         }
     }
 

@@ -170,7 +170,7 @@ impl<F: File> Log<F> {
             content,
             modified_at,
             ..
-        } = &self.generation;
+        } = &*self.generation;
         if *saved == 0 || content.is_none() {
             return false;
         }
@@ -210,7 +210,7 @@ impl<F: File> Log<F> {
         file: &F,
     ) -> Result<(Fingerprint, WallNs), Observation> {
         self.check_known(followed, file)?;
-        let Generation { content, tail, .. } = &self.generation;
+        let Generation { content, tail, .. } = &*self.generation;
         let content = content.as_ref().ok_or(Observation::Replaced)?;
         let result = file
             .fingerprint(content.end)

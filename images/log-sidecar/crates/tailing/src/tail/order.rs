@@ -31,9 +31,7 @@ impl<F: File> Inventory<F> {
         let known = self.view(now);
         let names = known.names_of_originals(copy);
         if let Some(slot) = later_log(&known, copy, sequence, &names) {
-            let log = self.logs.get_mut(&slot);
-            let earlier = log.map(|log| std::mem::replace(&mut log.generation.sequence, sequence));
-            self.write(slot);
+            let earlier = self.update(slot, |it| std::mem::replace(&mut it.sequence, sequence));
             return earlier.unwrap_or(sequence);
         }
         later_file(&known, disk, copy, sequence, &names)

@@ -156,8 +156,8 @@ impl<D: Disk> Tail<D> {
         if let Some(file) = followed.file() {
             self.volumes.check(inode, file.as_ref(), now.monotonic);
         }
-        if log.is_unwritten && !self.volumes.was_full_since(inode, now.monotonic) {
-            self.known.write(slot);
+        if !self.volumes.was_full_since(inode, now.monotonic) {
+            self.known.catch_up(slot);
         }
     }
 
@@ -186,8 +186,7 @@ impl<D: Disk> Tail<D> {
         let is_compared = seen.compared.is_some();
         followed.has_vague_time = stat.has_padding || seen.has_changed;
         if let Some((content, modified_at)) = seen.compared {
-            log.generation.content = Some(content);
-            log.generation.modified_at = modified_at;
+            log.generation.note_comparison(content, modified_at);
             // Bytes that were written while the file was read are compared next time.
             followed.has_vague_time |= modified_at != stat.modified_at;
             stat.modified_at = modified_at;
@@ -222,22 +221,22 @@ impl<D: Disk> Tail<D> {
             // A file that was empty may have been filled, copied and emptied since.
             log.upload.awaits_search |= previous_size == 0 && !is_first_poll;
         }
-        log.generation.seen = log.generation.seen.max(stat.size);
+        log.generation.note_size(stat.size);
         if let Some(added) = seen.added {
             log.remember(added);
         }
-        // After a restart, the file is found again by its beginning.
-        let has_longer_signature = log.generation.signature.end < seen.signature.end;
-        if has_longer_signature {
-            log.generation.signature = seen.signature;
+        if is_compared {
+            log.generation.postpone();
         }
-        // An entry for each failed append would use up the space that the journal has reserved on a full volume.
-        log.is_unwritten |= is_compared;
-        let is_full = self
+        if log.generation.signature.end < seen.signature.end {
+            // After a restart, the file is found again by its beginning.
+            self.known.update(slot, |it| it.signature = seen.signature);
+        } else if !self
             .volumes
-            .was_full_since(log.generation.inode, now.monotonic);
-        if has_longer_signature || log.is_unwritten && !is_full {
-            self.known.write(slot);
+            .was_full_since(log.generation.inode, now.monotonic)
+        {
+            // An entry for each failed append would use up the space that the journal has reserved on a full volume.
+            self.known.catch_up(slot);
         }
     }
 

@@ -13,7 +13,6 @@ use super::retention::{self, Closing, Retention};
 use super::{Now, Slot, Tail};
 use crate::disk::{Disk, File, Inode, Writers};
 use crate::generation::{Gap, Generation, Phase};
-use crate::journal::Entry;
 
 impl<D: Disk> Tail<D> {
     /// Ends a log that can receive no further lines, and forgets or deletes it once it is sealed.
@@ -63,7 +62,7 @@ impl<D: Disk> Tail<D> {
             saved,
             phase,
             ..
-        } = log.generation;
+        } = *log.generation;
         if std::mem::take(&mut log.is_unwatched) {
             self.incidents
                 .report_of(Incident::DeletedWhileClosed, inode, path);
@@ -76,50 +75,38 @@ impl<D: Disk> Tail<D> {
             && seen > saved
         {
             let bytes = seen - saved;
-            self.incidents
-                .count_loss(&self.known.journal, inode, path, cause, bytes);
-            log.generation.gaps.push(Gap { cause, bytes });
-            self.known.write(slot);
+            self.known
+                .record_loss(slot, Gap { cause, bytes }, &mut self.incidents);
         }
         self.end(slot);
     }
 
     /// Ends a log. The log is sealed next, or forgotten if it has no objects, gaps or pending upload.
     pub(super) fn end(&mut self, slot: Slot) {
-        let Some(log) = self.known.logs.get_mut(&slot) else {
+        let Some(log) = self.known.logs.get(&slot) else {
             return;
         };
-        let generation = &mut log.generation;
+        let generation = &log.generation;
         if generation.objects == 0 && generation.gaps.is_empty() && generation.intent.is_none() {
             self.forget(slot);
         } else if generation.phase == Phase::Open && generation.intent.is_none() {
-            generation.phase = Phase::Ending;
-            self.known.write(slot);
+            self.known.update(slot, |it| it.phase = Phase::Ending);
         }
     }
 
     pub(super) fn forget(&mut self, slot: Slot) {
         self.report_unknown_writers(slot);
-        self.known.disown(slot);
-        let Some(log) = self.known.logs.remove(&slot) else {
-            return;
-        };
-        let dir = log.generation.dir();
-        self.known.journal.write(&Entry::Forgotten(dir));
+        self.known.remove(slot);
     }
 
     /// Leaves a log without its file, whose inode number is free for other files from now on.
     pub(super) fn release(&mut self, slot: Slot, event: Event<D::File>, now: Now) {
-        let Some(log) = self.known.logs.get_mut(&slot) else {
-            return;
-        };
-        log.recent = None;
-        log.apply(event, now.monotonic, self.scans.count());
-        if log.generation.inode.born_at == WallNs::ZERO {
+        self.known
+            .release_file(slot, event, now, self.scans.count());
+        let log = self.known.logs.get(&slot);
+        if log.is_some_and(|log| log.generation.inode.born_at == WallNs::ZERO) {
             self.known.disown(slot);
         }
-        // After a crash, the journal must know how much was seen.
-        self.known.write(slot);
     }
 
     /// Closes the deleted files that use too much space.
@@ -231,8 +218,7 @@ impl<D: Disk> Tail<D> {
         log.due_since = None;
         log.apply(Event::Excluded, now.monotonic, self.scans.count());
         // Unsaved lines of an excluded file do not count as lost if the file is deleted.
-        log.generation.seen = log.generation.saved;
-        self.known.write(slot);
+        self.known.update(slot, |it| it.seen = it.saved);
     }
 
     /// Reports a deleted file that is about to be closed, if a program may still have it open. If the closing itself

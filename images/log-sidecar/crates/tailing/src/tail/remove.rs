@@ -69,10 +69,7 @@ impl<D: Disk> Tail<D> {
             .neighbours
             .find(&self.disk, &log.generation.path, log.generation.inode);
         match new_path.filter(|path| log.may_be_beside_as(path)) {
-            Some(path) => {
-                log.generation.path = path;
-                self.known.write(slot);
-            }
+            Some(path) => self.known.rename(slot, &path),
             // The file was moved for another reason, and stays. The next search decides anew.
             None => log.rotation = Rotation::None,
         }
@@ -85,7 +82,7 @@ impl<D: Disk> Tail<D> {
             return;
         };
         let found = log.as_found(stat);
-        let old = log.generation.clone();
+        let old = Generation::clone(&log.generation);
         tracing::warn!(
             target: LOG_TARGET,
             path = %old.path.display(),

@@ -12,7 +12,14 @@ use super::sequences::Sequences;
 use super::{Now, Slot, Tail};
 use crate::disk::{Disk, File, Inode, Recalled};
 use crate::generation::{Cause, Generation, GenerationId, Phase};
-use crate::journal::{Entry, JournalState};
+use crate::journal::JournalState;
+
+/// Where the record of a log comes from at a start.
+#[derive(Clone, Copy)]
+enum Source {
+    Journal,
+    Store,
+}
 
 /// Identifies a log by its stream and its id.
 type Key = (Arc<str>, GenerationId);
@@ -44,9 +51,7 @@ impl<D: Disk> Tail<D> {
             let ids = [Some(key(&generation)), new_id];
             let is_in = |set: &BTreeSet<Key>| ids.iter().flatten().any(|id| set.contains(id));
             if is_in(&replaced_ids) {
-                self.known
-                    .journal
-                    .write(&Entry::Forgotten(generation.dir()));
+                self.known.discard(&generation);
                 continue;
             }
             // A later log in the same file is the record of a truncation.
@@ -60,7 +65,7 @@ impl<D: Disk> Tail<D> {
             } else {
                 Cause::Gone
             };
-            let Some(slot) = self.remember(generation, cause, now) else {
+            let Some(slot) = self.remember(generation, Source::Journal, cause, now) else {
                 continue;
             };
             if is_in(&succeeded_ids)
@@ -73,7 +78,13 @@ impl<D: Disk> Tail<D> {
 
     /// Adds a log whose file a scan must find. Returns `None` if the log has neither content nor a time of
     /// birth to recognise the file by.
-    fn remember(&mut self, mut generation: Generation, cause: Cause, now: Now) -> Option<Slot> {
+    fn remember(
+        &mut self,
+        mut generation: Generation,
+        source: Source,
+        cause: Cause,
+        now: Now,
+    ) -> Option<Slot> {
         // Bytes that were seen and not saved may be gone after a power failure.
         let synced_window = match &generation.intent {
             Some(intent) => intent.tail,
@@ -108,7 +119,10 @@ impl<D: Disk> Tail<D> {
         });
         let destination = self.destination(&generation);
         self.repeats.add_saved(&generation);
-        let slot = self.known.add(generation, missing, now);
+        let slot = match source {
+            Source::Journal => self.known.resume(generation, missing, now),
+            Source::Store => self.known.add(generation, missing, now),
+        };
         if let Some(log) = self.known.logs.get_mut(&slot) {
             log.due_since = due_since;
         }
@@ -165,10 +179,9 @@ impl<D: Disk> Tail<D> {
         adopted.sort_by_key(|(_, file)| matches!(file, Some((_, None))));
         for (generation, file) in adopted {
             let inode = generation.inode;
-            let Some(slot) = self.remember(generation, Cause::Gone, now) else {
+            let Some(slot) = self.remember(generation, Source::Store, Cause::Gone, now) else {
                 continue;
             };
-            self.known.write(slot);
             // The file stays open, because it may have been deleted since it was compared.
             if let Some((path, file)) = file {
                 self.known.owners.claim(inode, slot);
@@ -195,7 +208,7 @@ impl<D: Disk> Tail<D> {
         for (_, log) in self.known.logs.iter_mut() {
             let generation = &mut log.generation;
             if generation.sequence > recalled.last(&generation.stream) {
-                generation.sequence += shift(&generation.stream);
+                generation.shift_sequence(shift(&generation.stream));
             }
         }
         self.sequences.skip_stored(&stored, recalled);
@@ -230,21 +243,21 @@ impl<D: Disk> Tail<D> {
 impl<F: File> Inventory<F> {
     /// Gives the logs of which nothing is saved round numbers above the last ones that the store has for their files.
     fn move_rounds_behind(&mut self, last_rounds: &BTreeMap<Key, u32>) {
-        let mut moved_slots = Vec::new();
-        for (slot, log) in self.logs.iter_mut() {
-            let generation = &mut log.generation;
+        let mut moved = Vec::new();
+        for (slot, Log { generation, .. }) in self.logs.iter() {
             if let Some(last_round) = last_rounds.get(&first_key(generation))
                 && !generation.is_begun()
             {
-                self.journal.write(&Entry::Forgotten(generation.dir()));
-                generation.id.round = last_round.saturating_add(generation.id.round + 1);
-                // The replaced log is forgotten, and its id may be that of an adopted one.
-                generation.replaces = None;
-                moved_slots.push(*slot);
+                self.discard(generation);
+                moved.push((*slot, last_round.saturating_add(generation.id.round + 1)));
             }
         }
-        for slot in moved_slots {
-            self.write(slot);
+        for (slot, round) in moved {
+            self.update(slot, |generation| {
+                generation.id.round = round;
+                // The replaced log is forgotten, and its id may be that of an adopted one.
+                generation.replaces = None;
+            });
         }
     }
 }

@@ -88,8 +88,7 @@ impl<F: File> Inventory<F> {
         let is_unrecorded =
             log.rotation != Rotation::None && log.generation.closed_at != modified_at;
         if is_unrecorded && followed.file().is_some_and(|file| file.was_closed()) {
-            log.generation.closed_at = modified_at;
-            self.write(slot);
+            self.update(slot, |it| it.closed_at = modified_at);
         }
     }
 }

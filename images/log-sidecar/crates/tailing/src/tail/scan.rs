@@ -194,10 +194,7 @@ impl<D: Disk> Tail<D> {
                 self.scans.note_renamed(inode);
                 return false;
             }
-            if let Some(log) = self.known.logs.get_mut(&slot) {
-                log.generation.path.clone_from(&found.path);
-            }
-            self.known.write(slot);
+            self.known.rename(slot, &found.path);
         }
         if is_quiet {
             // The search has just seen its size and time.

@@ -274,7 +274,7 @@ fn save<D: Disk>(tail: &mut Tail<D>, store: &Objects, now: Now) {
 
 /// Saves what is due.
 fn upload<D: Disk>(tail: &mut Tail<D>, store: &Objects, now: Now) {
-    let journal = Arc::clone(&tail.known.journal);
+    let journal = Arc::clone(tail.known.journal());
     let redaction = Redaction::default();
     let encoder = Encoder {
         piece: vec![0; 4096],

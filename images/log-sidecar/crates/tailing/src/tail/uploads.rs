@@ -13,7 +13,6 @@ use super::log::{Proof, Trust};
 use super::{Job, LOG_TARGET, Now, Slot, Tail};
 use crate::disk::Disk;
 use crate::generation::{Generation, UNCERTAIN_TIME};
-use crate::journal;
 use crate::period::Period;
 use crate::save::{Outcome, Part};
 
@@ -64,7 +63,7 @@ impl<D: Disk> Tail<D> {
         log.upload.tried_settled = is_settled;
         let followed = log.state.followed();
         let part = Part {
-            generation: log.generation.clone(),
+            generation: Generation::clone(&log.generation),
             source: log.source(),
             to,
             whole: is_still && to == end,
@@ -108,13 +107,13 @@ impl<D: Disk> Tail<D> {
                 tracing::error!(target: LOG_TARGET, %path, "keeping a log that should be deleted: its objects are missing in the store");
             }
             Outcome::Lost => {
-                log.generation.intent = None;
+                self.known
+                    .update(slot, |generation| generation.intent = None);
                 self.known.compare_copies_again(slot, now);
-                self.known.write(slot);
             }
             Outcome::Conflict => {
                 // The store has a different object under this key, so the upload can never arrive.
-                log.generation.intent = None;
+                log.generation.abandon_intent();
                 // Without a time of birth, a new log may get the same key as a file on another machine. Only a
                 // conflict after the first object is reported.
                 if log.generation.objects > 0 {
@@ -124,8 +123,8 @@ impl<D: Disk> Tail<D> {
                 self.succeed(slot, now);
             }
             Outcome::Unreadable => {
-                log.generation.intent = None;
-                let Generation { inode, saved, .. } = log.generation;
+                log.generation.abandon_intent();
+                let Generation { inode, saved, .. } = *log.generation;
                 let path = log.generation.path.clone();
                 self.incidents.report_unverified(inode, saved, &path);
                 // The store cannot tell which rounds are used, so the time gives an unused one.
@@ -137,19 +136,8 @@ impl<D: Disk> Tail<D> {
 
         // The configuration may have changed during the upload.
         self.leave_if_excluded(slot, now);
-        if self
-            .known
-            .logs
-            .get(&slot)
-            .is_some_and(|log| log.is_unwritten)
-        {
-            self.known.write(slot);
-        }
-        if self.known.journal.is_long() {
-            let generations = self.known.logs.values().map(|log| &log.generation);
-            let entries = journal::entries(generations, &self.stores, self.incidents.lost_bytes());
-            self.known.journal.compact(entries);
-        }
+        self.known.catch_up(slot);
+        self.known.compact_if_long(&self.stores, &self.incidents);
         self.open_waiting(now);
     }
 
@@ -166,27 +154,33 @@ impl<D: Disk> Tail<D> {
 
         let previous_end = log.generation.saved;
         // The name of the file and other facts may have changed during the upload.
-        let current = &mut log.generation;
-        let generation = Generation {
+        let current = &log.generation;
+        let mut generation = Generation {
             inode: current.inode,
-            path: std::mem::take(&mut current.path),
+            path: current.path.clone(),
             seen: current.seen.max(saved.seen),
-            gaps: std::mem::take(&mut current.gaps),
+            gaps: current.gaps.clone(),
             ..saved
         };
         let is_uncertain = generation.modified_at == UNCERTAIN_TIME;
         self.repeats.add_saved(&generation);
-        log.generation = generation;
-        if let Some(followed) = log.state.followed() {
-            let was_full = self.volumes.was_full_since(log.generation.inode, begun_at);
+        if let Some(followed) = log.state.followed()
+            && !is_uncertain
+        {
             if followed.has_vague_time {
-                log.generation.modified_at = WallNs::ZERO;
-            } else if was_full && !is_uncertain && followed.trust == Trust::Known {
+                generation.modified_at = WallNs::ZERO;
+            } else if followed.trust == Trust::Known
+                && self.volumes.was_full_since(generation.inode, begun_at)
+            {
                 // After a restart, an append that failed during the upload must not look like a rewrite.
-                log.generation.modified_at = followed.stat.modified_at;
+                generation.modified_at = followed.stat.modified_at;
             }
         }
+        self.known.update(slot, |current| *current = generation);
 
+        let Some(log) = self.known.logs.get_mut(&slot) else {
+            return;
+        };
         if is_uncertain {
             // The bytes in memory may belong to other content than the saved one.
             log.recent = None;
@@ -207,7 +201,6 @@ impl<D: Disk> Tail<D> {
 
         log.due_since = (log.unsaved() > 0).then_some(begun_at);
         log.wait_for_search(self.scans.count());
-        self.known.write(slot);
     }
 
     /// Begins a new log for the lines that the file gets from here on. If nothing was saved of the old one,
@@ -233,7 +226,7 @@ impl<D: Disk> Tail<D> {
             new_generation.content = old_log.content_at(from);
         }
         if old_log.generation.objects == 0 {
-            new_generation.gaps = std::mem::take(&mut old_log.generation.gaps);
+            new_generation.gaps = old_log.generation.take_gaps();
         }
 
         let new_destination = old_log.new_destination.clone();
@@ -272,7 +265,6 @@ impl<D: Disk> Tail<D> {
 
         self.known.owners.pass_on(inode, slot, successor);
         self.known.pass_on_copies(slot, successor, now);
-        self.known.write(successor);
         if leaves_unsealed {
             self.forget(slot);
         } else {

@@ -131,7 +131,7 @@ impl<F: File> Log<F> {
             tail,
             intent,
             ..
-        } = &self.generation;
+        } = &*self.generation;
         let seen = self.content_at(size.min(self.end())).map(|content| Known {
             content,
             tail: None,
@@ -164,7 +164,7 @@ impl<F: File> Log<F> {
             content,
             saved,
             ..
-        } = &self.generation;
+        } = &*self.generation;
         let has_window = |window: &Window| window.is_in(file).unwrap_or(false);
         // A copy that is still being written may be shorter. Files that have the name of the log itself are new.
         if stat.size < signature.end && self.has_name(|name| name == file_name(path)) {

@@ -33,15 +33,15 @@ fn a_file_is_deleted_only_after_its_writer_the_store_and_its_content_agree() {
     assert_eq!(deletion(&scene, slot), Deletion::KeepForWriter);
     scene.set_writers(Writers::Closed);
     assert_eq!(deletion(&scene, slot), Deletion::Seal);
-    scene.get(slot).generation.phase = Phase::Sealed;
+    scene.known.update(slot, |it| it.phase = Phase::Sealed);
     assert_eq!(deletion(&scene, slot), Deletion::AskStore);
     scene.get(slot).proof = Proof::Incomplete;
     assert_eq!(deletion(&scene, slot), Deletion::UploadAgain);
     scene.get(slot).proof = Proof::Found;
     assert_eq!(deletion(&scene, slot), Deletion::Delete);
 
-    scene.get(slot).generation.content =
-        crate::fingerprint::Fingerprint::read(&b"A LINE\n"[..], 7).unwrap();
+    let other = crate::fingerprint::Fingerprint::read(&b"A LINE\n"[..], 7).unwrap();
+    scene.known.update(slot, |it| it.content = other);
     assert_eq!(deletion(&scene, slot), Deletion::SaveChangedFile);
 }
 
