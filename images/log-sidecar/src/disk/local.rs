@@ -315,6 +315,15 @@ impl Disk for Local {
         })
     }
 
+    fn destination_of_whole_name(&self, path: &Path) -> Option<Destination> {
+        let logs = self.logs.iter().find(|logs| logs.path.matches(path))?;
+        let captures = logs.path.captures(path)?;
+        Some(Destination {
+            stream: logs.stream(&captures),
+            dir: logs.place(&captures),
+        })
+    }
+
     fn take_still_open(&self) -> Vec<PathBuf> {
         let watch = self.writer_watch.as_ref();
         watch.map_or_else(Vec::new, |watch| watch.take_still_open())

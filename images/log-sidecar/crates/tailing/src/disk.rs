@@ -267,6 +267,11 @@ pub trait Disk {
         None
     }
 
+    /// Where a file at this path would be saved if it were no rotated copy of another log.
+    fn destination_of_whole_name(&self, _path: &Path) -> Option<Destination> {
+        None
+    }
+
     /// The files of [`File::check_when_closed`] that another program still had open, since the last call.
     fn take_still_open(&self) -> Vec<PathBuf> {
         Vec::new()

@@ -29,6 +29,8 @@ use crate::journal::JournalState;
 use crate::object::Encoder;
 use crate::period::Timestamps;
 use crate::store::{Failure, Reader};
+use crate::disk::Destination;
+use crate::tail::{has_spelled_timestamp, unrotated_paths};
 use crate::tail::{HeldFile, Now, Tail, numbered};
 use catalog::{Catalog, FileId};
 use comparison::Common;
@@ -169,6 +171,24 @@ pub async fn recover<'a, D: Disk>(
     Ok(recovery.recovered)
 }
 
+/// The stream in which an older binary has saved a rotated file whose timestamp it did not recognise.
+fn alias_by_whole_name(disk: &impl Disk, file: &Found) -> Option<Alias> {
+    if !has_spelled_timestamp(&file.path) {
+        return None;
+    }
+    let Destination { stream, dir } = disk.destination_of_whole_name(&file.path)?;
+    let mut originals = unrotated_paths(&file.path).into_iter();
+    let original = originals.find(|path| disk.stat(path).is_ok())?;
+    (stream != file.stream).then(|| Alias {
+        found: Found {
+            stream,
+            dir,
+            ..file.clone()
+        },
+        original,
+    })
+}
+
 fn aliases(disk: &impl Disk, files: &[Found]) -> Vec<Alias> {
     let mut aliases = Vec::new();
     for file in files.iter().filter(|it| it.stat.size > 0) {
@@ -176,6 +196,7 @@ fn aliases(disk: &impl Disk, files: &[Found]) -> Vec<Alias> {
             let original = std::mem::replace(&mut found.path, file.path.clone());
             aliases.push(Alias { found, original });
         }
+        aliases.extend(alias_by_whole_name(disk, file));
     }
     aliases
 }

@@ -82,6 +82,7 @@ pub use incidents::Incident;
 use incidents::Incidents;
 use indexed::List;
 use inventory::Inventory;
+pub(crate) use names::has_spelled_timestamp;
 pub use names::unrotated_paths;
 use neighbours::Neighbours;
 use repeats::Repeats;

@@ -11,6 +11,8 @@ use crate::disk::{Found, has_compressed_extension};
 
 /// A number of at least this many digits in a name is a date or an id, and does not count rotations.
 const DATE_DIGITS: usize = 8;
+/// Caddy appends one of these words to the time of a rotation.
+const ROTATION_REASONS: [&[u8]; 2] = [b"-size", b"-time"];
 /// How many directories below its log an archive is expected at most, as in `archive/2026-01/`.
 const ARCHIVE_DEPTH_MAX: usize = 2;
 
@@ -65,7 +67,13 @@ fn numbers(text: &[u8]) -> impl Iterator<Item = &str> {
 /// Whether the end of a name begins with a real date, as in `-2026-01-31.2`, `.20260131101500` and `-01-31-2026`.
 fn is_date(suffix: &[u8]) -> bool {
     let numbers: Vec<&str> = numbers(suffix).collect();
-    let begins_with_date = |numbers: &[&str]| {
+    match &numbers[..] {
+        [index, rest @ ..] if index.len() < 4 && begins_with_date(rest) => true,
+        all => begins_with_date(all),
+    }
+}
+
+fn begins_with_date(numbers: &[&str]) -> bool {
         let digits = numbers.concat();
         let has_width = numbers
             .first()
@@ -83,11 +91,44 @@ fn is_date(suffix: &[u8]) -> bool {
                         .is_ok_and(|date| (2000..2100).contains(&date.year()))
                 })
             })
-    };
-    match &numbers[..] {
-        [index, rest @ ..] if index.len() < 4 && begins_with_date(rest) => true,
-        all => begins_with_date(all),
     }
+
+/// The name without a real date and time at its end whose spelling has more than digits and separators: `shop` for
+/// `shop-2026-01-31T10-15-00.123-size`. Go's lumberjack and Caddy rotate to such names.
+fn without_timestamp(name: &[u8]) -> Option<&[u8]> {
+    let before_reason = ROTATION_REASONS.iter().find_map(|reason| name.strip_suffix(*reason));
+    let dated = before_reason.unwrap_or(name);
+    let dated = dated.strip_suffix(b"Z").unwrap_or(dated);
+    if !dated.last()?.is_ascii_digit() {
+        return None;
+    }
+
+    let is_in_timestamp = |byte: &&u8| byte.is_ascii_digit() || b".-_:+ Tt".contains(byte);
+    let first = dated.len() - dated.iter().rev().take_while(is_in_timestamp).count();
+    let start = (first..dated.len()).find(|start| {
+        let suffix = &dated[*start..];
+        is_separator(&suffix[0]) && suffix.get(1).is_some_and(u8::is_ascii_digit) && is_date_with_time(suffix)
+    })?;
+    let is_plain = name[start..].iter().all(|byte| byte.is_ascii_digit() || is_separator(byte));
+    (!is_plain).then(|| &name[..start])
+}
+
+/// Whether a text is a real date and a time. Only the `T` between them may be a letter.
+fn is_date_with_time(text: &[u8]) -> bool {
+    let digit_count = |text: &[u8]| text.iter().filter(|byte| byte.is_ascii_digit()).count();
+    let mut letters = (0..text.len()).filter(|at| text[*at].is_ascii_alphabetic());
+    let is_letter_after_date = |at| digit_count(&text[..at]) == DATE_DIGITS;
+    letters.all(is_letter_after_date) && digit_count(text) >= DATE_DIGITS + 2 && begins_with_date(&Vec::from_iter(numbers(text)))
+}
+
+/// Whether a rotated file has such a timestamp. Older binaries saved it in the stream of its whole name.
+pub(crate) fn has_spelled_timestamp(path: &Path) -> bool {
+    let plain = without_compressed_extension(file_name(path)).unwrap_or(file_name(path));
+    without_timestamp(&plain[..memrchr(b'.', plain).unwrap_or(plain.len())]).is_some()
+}
+
+fn is_separator(byte: &u8) -> bool {
+    b".-_".contains(byte)
 }
 
 /// The files that may have been compressed to `path`, the likeliest first. Empty unless `path` names an archive.
@@ -134,13 +175,12 @@ fn without_compressed_extension(name: &[u8]) -> Option<&[u8]> {
         .map(|start| &name[..start])
 }
 
-/// The names from which rotation may have made this one by appending a number or a date, an ending such as `.gz`, or
+/// The names from which rotation may have made this one by appending a number, a date or a time, an ending such as `.gz`, or
 /// both: `app.log` and `app.log.1` for `app.log.1.gz`.
 pub(super) fn numbered_original(name: &[u8]) -> impl Iterator<Item = &[u8]> {
     let decompressed = without_compressed_extension(name);
     let plain = decompressed.unwrap_or(name);
 
-    let is_separator = |byte: &u8| b".-_".contains(byte);
     let number_length = plain
         .iter()
         .rev()
@@ -150,7 +190,7 @@ pub(super) fn numbered_original(name: &[u8]) -> impl Iterator<Item = &[u8]> {
     let numbered = (plain.len() - number_length..plain.len())
         .filter(move |start| ends_with_digit && is_separator(&plain[*start]))
         .map(move |start| &plain[..start]);
-    decompressed.into_iter().chain(numbered)
+    decompressed.into_iter().chain(without_timestamp(plain)).chain(numbered)
 }
 
 /// Whether rotation may give the name `copy` to a copy of `original`: something is added to it, as in
@@ -254,6 +294,19 @@ mod tests {
             ("/web-01-31-2026-3.log", "/web.log"),
             ("/web-1.log.gz", "/web.log"),
             ("/web-2.log.gz", "/web-2.log"),
+            ("/web-2026-01-31T10-15-00.123.log.gz", "/web.log"),
+            ("/web-2026-01-31T10-15-00.123-size.log", "/web.log"),
+            ("/web-2026-01-31-10-15-00-time.log.zst", "/web.log"),
+            ("/web.2026-01-31T10:15:00+01:00.log", "/web.log"),
+            ("/web_20260131T101500Z.log", "/web.log"),
+            ("/web-2026-01-31 10.15.00.log", "/web.log"),
+            ("/web-2026-01-31T10.log", "/web.log"),
+            ("/web-2-2026-01-31T10-15-00.123.log", "/web-2.log"),
+            ("/web-2026-01-31-audit.log", ""),
+            ("/web-2026-01-31-size.log", ""),
+            ("/web-2026-01-31-t3.log", ""),
+            ("/web-2026-13-45T10-15-00.log", ""),
+            ("/web-2026-01-31T10-15-00-audit.log", ""),
             ("/web-73920458.log", ""),
             ("/web-73920458.log.gz", ""),
             ("/web-20261345.log", ""),
