@@ -13,6 +13,7 @@ mod offset_reader;
 mod saved_holes;
 mod space;
 mod text_end;
+pub(crate) mod unfinished;
 mod writers;
 
 #[cfg(test)]

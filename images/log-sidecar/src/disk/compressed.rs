@@ -132,6 +132,7 @@ impl Compressed {
             size: content.map_or(0, |content| content.size),
             unclear: content.is_none(),
             is_compressed: true,
+            compressed_size: compressed.size,
             // A part of a member changes the time and not the text, which must not count as written again.
             is_touched: compressed.is_touched || self.members.lock().has_partial(compressed.size),
             ..compressed

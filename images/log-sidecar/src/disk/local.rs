@@ -26,6 +26,7 @@ use super::hole::{HOLE_BYTES_MIN, LeadingHole};
 use super::offset_reader::OffsetReader;
 use super::saved_holes::{SavedHoles, SavedPart};
 use super::text_end::TextEnd;
+use super::unfinished;
 use super::writers::{WatchedFile, WriterWatch};
 use super::{metadata, missed, mounts, space};
 use crate::config::Logs;
@@ -313,6 +314,13 @@ impl Disk for Local {
             stream: logs.stream(&captures),
             dir: logs.place(&captures),
         })
+    }
+
+    fn is_unfinished_archive(&self, path: &Path) -> bool {
+        /// Each scan repeats the comparison.
+        const COMPARED_BYTES: u64 = 64 * 1024;
+        unfinished::original_of(path).is_some_and(|original| self.is_log(&original))
+            && unfinished::has_only_lines_of_original(path, COMPARED_BYTES)
     }
 
     fn destination_of_whole_name(&self, path: &Path) -> Option<Destination> {

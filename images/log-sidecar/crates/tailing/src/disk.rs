@@ -59,6 +59,8 @@ pub struct Stat {
     pub unclear: bool,
     /// Whether the file is compressed.
     pub is_compressed: bool,
+    /// Size of a compressed file on the disk. 0 for other files.
+    pub compressed_size: u64,
     /// Whether a program has set the modification time explicitly, as `touch` and copy tools do.
     pub is_touched: bool,
     /// Whether the file ends with zeros that the application will replace by lines.
@@ -267,6 +269,11 @@ pub trait Disk {
         None
     }
 
+    /// Whether a compressed file that cannot be read begins like the log beside it from which it was being made.
+    fn is_unfinished_archive(&self, _path: &Path) -> bool {
+        false
+    }
+
     /// Where a file at this path would be saved if it were no rotated copy of another log.
     fn destination_of_whole_name(&self, _path: &Path) -> Option<Destination> {
         None
@@ -360,6 +367,14 @@ impl Inode {
 // === impl Stat ===
 
 impl Stat {
+    /// The space that the file takes on the disk.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        match self.compressed_size {
+            0 => self.size,
+            bytes => bytes,
+        }
+    }
+
     /// Whether the file had the same size and the same time of the last write at both looks.
     #[must_use]
     pub(crate) fn is_as_written(&self, other: &Self) -> bool {

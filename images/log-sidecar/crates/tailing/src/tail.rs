@@ -62,7 +62,7 @@ mod uploads;
 mod volumes;
 mod wiped;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -202,6 +202,8 @@ pub struct Tail<D: Disk> {
     stores: BTreeMap<String, Fencing>,
     /// Files and directories that cannot be read, with the reason.
     unread: BTreeMap<PathBuf, String>,
+    /// Compressed files that cannot be read either, but have only lines of the log beside them.
+    unfinished_archives: BTreeSet<PathBuf>,
     incidents: Incidents,
     tickets: Tickets,
     scans: Scans,
@@ -230,6 +232,7 @@ impl<D: Disk> Tail<D> {
             recalled_sequences: Sequences::default(),
             stores: recorded.stores,
             unread: BTreeMap::new(),
+            unfinished_archives: BTreeSet::new(),
             incidents: Incidents::new(recorded.lost),
             tickets: Tickets::default(),
 

@@ -14,6 +14,7 @@ use tailing::store::{Failure, Reader as _};
 use crate::commands::StoreCommand;
 use crate::commands::walk::{Section, Walk};
 use crate::disk::local::LocalFile;
+use crate::disk::unfinished::has_only_lines_of_original;
 use crate::store::remote::Remote;
 
 #[derive(Clone, Copy)]
@@ -55,7 +56,10 @@ impl StoreCommand<'_> {
             matches: [false; 2],
             is_saved: false,
         };
-        let mut files: Vec<_> = files(dir)?.into_iter().map(seek).collect();
+        let mut paths = files(dir)?;
+        // The original is among the files, and is searched for itself.
+        paths.retain(|path| !has_only_lines_of_original(path, u64::MAX));
+        let mut files: Vec<_> = paths.into_iter().map(seek).collect();
         for method in [Method::Digests, Method::Lines] {
             if files.is_empty() {
                 break;
@@ -115,10 +119,16 @@ impl Comparer<'_> {
         };
         let with_hole = file.with_hole(&sought.path);
         for (view, matches) in [file].into_iter().chain(with_hole).zip(&mut sought.matches) {
-            if self
-                .is_among(&Source::File(view.into()), candidates, matches)
-                .await?
-            {
+            let view = Source::File(view.into());
+            let size = match view.stat() {
+                Ok(stat) => stat.size,
+                Err(error) => {
+                    sought.error = Some(error);
+                    *matches = false;
+                    continue;
+                }
+            };
+            if self.is_among(&view, size, candidates, matches).await? {
                 sought.is_saved = true;
                 break;
             }
@@ -129,6 +139,7 @@ impl Comparer<'_> {
     async fn is_among(
         &mut self,
         file: &Source<LocalFile>,
+        size: u64,
         candidates: &[Candidate<'_>],
         matches: &mut bool,
     ) -> Result<bool> {
@@ -148,7 +159,7 @@ impl Comparer<'_> {
             }
             // A file may have grown since.
             let end = section.pieces.last().map_or(0, |it| it.saved.seal.end);
-            *matches = *matches && (!section.ends_file || file.stat()?.size <= end);
+            *matches = *matches && (!section.ends_file || size <= end);
 
             let later_labels =
                 stream::iter(section.objects().skip(1)).map(|it| label(store, Some(it)));

@@ -67,8 +67,7 @@ impl<D: Disk> Tail<D> {
         let stat = match file.stat() {
             Ok(stat) => stat,
             Err(error) => {
-                self.unread
-                    .insert(unidentified.found.path, error.to_string());
+                self.note_unread(&unidentified.found.path, &error);
                 return;
             }
         };

@@ -28,7 +28,7 @@ impl<D: Disk> Tail<D> {
         let file = match self.disk.open(path) {
             Ok(file) => file,
             Err(error) if is_at(&self.disk, path, inode) => {
-                self.unread.insert(path.to_owned(), error.to_string());
+                self.note_unread(path, &error);
                 return None;
             }
             Err(_) => {
@@ -39,7 +39,7 @@ impl<D: Disk> Tail<D> {
         match file.stat() {
             Ok(stat) if stat.inode == inode => Some(Arc::new(file)),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                self.unread.insert(path.to_owned(), error.to_string());
+                self.note_unread(path, &error);
                 None
             }
             _ => {
@@ -101,7 +101,7 @@ impl<D: Disk> Tail<D> {
         let file = may_open.then(|| self.open(&path, inode)).flatten();
         let must_wait = !may_open && !is_still_empty;
         let ticket = must_wait.then(|| ticket.unwrap_or_else(|| self.tickets.issue()));
-        if file.is_none() && self.unread.contains_key(&path) {
+        if file.is_none() && self.is_unread(&path) {
             // Each search tries the file again, and reports it.
             self.known.unidentified.remove(&inode);
         }

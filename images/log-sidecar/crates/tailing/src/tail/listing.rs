@@ -4,6 +4,8 @@
 //! newer ones. So a listing with new files is repeated until the next one agrees with it.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io;
+use std::path::Path;
 
 use super::Tail;
 use crate::disk::{Disk, Found};
@@ -27,7 +29,21 @@ impl<D: Disk> Tail<D> {
             }
         }
         self.unread = unread.into_iter().collect();
+        self.unfinished_archives.clear();
         found
+    }
+
+    /// Notes a file that cannot be read, until the next listing.
+    pub(super) fn note_unread(&mut self, path: &Path, error: &io::Error) {
+        if error.kind() == io::ErrorKind::InvalidData && self.disk.is_unfinished_archive(path) {
+            self.unfinished_archives.insert(path.to_owned());
+        } else {
+            self.unread.insert(path.to_owned(), error.to_string());
+        }
+    }
+
+    pub(super) fn is_unread(&self, path: &Path) -> bool {
+        self.unread.contains_key(path) || self.unfinished_archives.contains(path)
     }
 
     fn is_new_with_content(&self, file: &Found) -> bool {
@@ -36,7 +52,7 @@ impl<D: Disk> Tail<D> {
             && !self.known.owners.is_owned(inode)
             && !self.known.unidentified.contains_key(&inode)
             && !self.ignored.contains_key(&inode)
-            && !self.unread.contains_key(&file.path)
+            && !self.is_unread(&file.path)
     }
 }
 

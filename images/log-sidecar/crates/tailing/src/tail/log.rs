@@ -402,10 +402,11 @@ impl<F> Log<F> {
         generation.saved > 0 && generation.objects == 0 && !has_loss
     }
 
-    /// Unsaved bytes of a deleted file. They take space on the disk only because this process has it open.
+    /// Unsaved bytes of a deleted file. They take space on the disk only because this process has it open. A
+    /// compressed file counts with at most its size on the disk.
     pub(super) fn pinned(&self) -> u64 {
-        match self.state {
-            State::Deleted(..) => self.unsaved(),
+        match &self.state {
+            State::Deleted(followed, _) => self.unsaved().min(followed.stat.disk_bytes()),
             _ => 0,
         }
     }
@@ -413,7 +414,7 @@ impl<F> Log<F> {
     /// Size of a deleted file, saved or not.
     pub(super) fn deleted_bytes(&self) -> u64 {
         match &self.state {
-            State::Deleted(followed, _) => followed.stat.size,
+            State::Deleted(followed, _) => followed.stat.disk_bytes(),
             _ => 0,
         }
     }
@@ -421,7 +422,7 @@ impl<F> Log<F> {
     /// Size of a deleted file that is saved, and stays open for a program that may write to it.
     pub(super) fn held(&self) -> u64 {
         match &self.state {
-            State::Deleted(followed, _) if self.unsaved() == 0 => followed.stat.size,
+            State::Deleted(followed, _) if self.unsaved() == 0 => followed.stat.disk_bytes(),
             _ => 0,
         }
     }

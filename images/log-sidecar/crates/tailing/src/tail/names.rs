@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use jiff::civil::Date;
 use memchr::memrchr;
+use timestamps::WallNs;
 
 use crate::disk::{Found, has_compressed_extension};
 
@@ -74,29 +75,30 @@ fn is_date(suffix: &[u8]) -> bool {
 }
 
 fn begins_with_date(numbers: &[&str]) -> bool {
-        let digits = numbers.concat();
-        let has_width = numbers
-            .first()
-            .is_some_and(|first| matches!(first.len(), 2 | 4 | 6 | 8 | 10 | 12 | 14 | 17));
-        // A year of two digits proves little, so it needs separators.
-        let short_year = numbers
-            .first()
-            .filter(|first| first.len() == 2)
-            .map(|_| "%y%m%d%H");
-        has_width
-            && digits.get(..DATE_DIGITS).is_some_and(|digits| {
-                let mut formats = ["%Y%m%d", "%d%m%Y", "%m%d%Y"].into_iter().chain(short_year);
-                formats.any(|format| {
-                    Date::strptime(format, digits)
-                        .is_ok_and(|date| (2000..2100).contains(&date.year()))
-                })
+    let digits = numbers.concat();
+    let has_width = numbers
+        .first()
+        .is_some_and(|first| matches!(first.len(), 2 | 4 | 6 | 8 | 10 | 12 | 14 | 17));
+    // A year of two digits proves little, so it needs separators.
+    let short_year = numbers
+        .first()
+        .filter(|first| first.len() == 2)
+        .map(|_| "%y%m%d%H");
+    has_width
+        && digits.get(..DATE_DIGITS).is_some_and(|digits| {
+            let mut formats = ["%Y%m%d", "%d%m%Y", "%m%d%Y"].into_iter().chain(short_year);
+            formats.any(|format| {
+                Date::strptime(format, digits).is_ok_and(|date| (2000..2100).contains(&date.year()))
             })
-    }
+        })
+}
 
 /// The name without a real date and time at its end whose spelling has more than digits and separators: `shop` for
 /// `shop-2026-01-31T10-15-00.123-size`. Go's lumberjack and Caddy rotate to such names.
 fn without_timestamp(name: &[u8]) -> Option<&[u8]> {
-    let before_reason = ROTATION_REASONS.iter().find_map(|reason| name.strip_suffix(*reason));
+    let before_reason = ROTATION_REASONS
+        .iter()
+        .find_map(|reason| name.strip_suffix(*reason));
     let dated = before_reason.unwrap_or(name);
     let dated = dated.strip_suffix(b"Z").unwrap_or(dated);
     if !dated.last()?.is_ascii_digit() {
@@ -107,9 +109,13 @@ fn without_timestamp(name: &[u8]) -> Option<&[u8]> {
     let first = dated.len() - dated.iter().rev().take_while(is_in_timestamp).count();
     let start = (first..dated.len()).find(|start| {
         let suffix = &dated[*start..];
-        is_separator(&suffix[0]) && suffix.get(1).is_some_and(u8::is_ascii_digit) && is_date_with_time(suffix)
+        is_separator(&suffix[0])
+            && suffix.get(1).is_some_and(u8::is_ascii_digit)
+            && is_date_with_time(suffix)
     })?;
-    let is_plain = name[start..].iter().all(|byte| byte.is_ascii_digit() || is_separator(byte));
+    let is_plain = name[start..]
+        .iter()
+        .all(|byte| byte.is_ascii_digit() || is_separator(byte));
     (!is_plain).then(|| &name[..start])
 }
 
@@ -118,13 +124,28 @@ fn is_date_with_time(text: &[u8]) -> bool {
     let digit_count = |text: &[u8]| text.iter().filter(|byte| byte.is_ascii_digit()).count();
     let mut letters = (0..text.len()).filter(|at| text[*at].is_ascii_alphabetic());
     let is_letter_after_date = |at| digit_count(&text[..at]) == DATE_DIGITS;
-    letters.all(is_letter_after_date) && digit_count(text) >= DATE_DIGITS + 2 && begins_with_date(&Vec::from_iter(numbers(text)))
+    letters.all(is_letter_after_date)
+        && digit_count(text) >= DATE_DIGITS + 2
+        && begins_with_date(&Vec::from_iter(numbers(text)))
 }
 
 /// Whether a rotated file has such a timestamp. Older binaries saved it in the stream of its whole name.
 pub(crate) fn has_spelled_timestamp(path: &Path) -> bool {
     let plain = without_compressed_extension(file_name(path)).unwrap_or(file_name(path));
     without_timestamp(&plain[..memrchr(b'.', plain).unwrap_or(plain.len())]).is_some()
+}
+
+/// The beginning in UTC of the last real date in a file's name that starts with its year.
+pub(super) fn day_in_name(path: &Path) -> Option<WallNs> {
+    let numbers: Vec<&str> = numbers(file_name(path)).collect();
+    let date = (0..numbers.len()).rev().find_map(|start| {
+        let has_year = matches!(numbers[start].len(), 4 | 8 | 10 | 12 | 14 | 17);
+        let digits = numbers[start..].concat();
+        let date = Date::strptime("%Y%m%d", digits.get(..DATE_DIGITS)?).ok()?;
+        (has_year && (2000..2100).contains(&date.year())).then_some(date)
+    })?;
+    let since_epoch = date.duration_since(Date::constant(1970, 1, 1));
+    Some(WallNs::ZERO + since_epoch.unsigned_abs())
 }
 
 fn is_separator(byte: &u8) -> bool {
@@ -190,7 +211,10 @@ pub(super) fn numbered_original(name: &[u8]) -> impl Iterator<Item = &[u8]> {
     let numbered = (plain.len() - number_length..plain.len())
         .filter(move |start| ends_with_digit && is_separator(&plain[*start]))
         .map(move |start| &plain[..start]);
-    decompressed.into_iter().chain(without_timestamp(plain)).chain(numbered)
+    decompressed
+        .into_iter()
+        .chain(without_timestamp(plain))
+        .chain(numbered)
 }
 
 /// Whether rotation may give the name `copy` to a copy of `original`: something is added to it, as in
@@ -331,7 +355,6 @@ mod tests {
 #[test]
 fn an_archive_may_have_an_older_time_than_its_original_if_it_was_made_later() {
     use crate::disk::Stat;
-    use timestamps::WallNs;
 
     let found = |path: &str, modified_at, changed_at| Found {
         path: path.into(),

@@ -7,12 +7,19 @@
 //! A file that is compressed before it can be opened leaves its number to the archive.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::time::Duration;
+
+use timestamps::WallNs;
 
 use super::inventory::Inventory;
 use super::log::{Log, State};
 use super::lookup::View;
-use super::names::{file_name, is_copy_name, may_be_archive_of};
+use super::names::{
+    day_in_name, file_name, is_copy_name, may_be_archive_of, numbered_original, unrotated_paths,
+};
 use super::owners::Owners;
 use super::unidentified::UnidentifiedFile;
 use super::{Now, Slot};
@@ -53,6 +60,70 @@ impl<F: File> Inventory<F> {
             log.upload.awaits_search =
                 followed.has_vague_time || !followed.stat.is_as_written(searched_stat);
         }
+    }
+}
+
+/// Sorts files by the time of their last line, and an original before its copy, which is younger. `is_new` says which
+/// files still need a number.
+pub(super) fn sort_by_last_line(files: &mut [Found], is_new: impl Fn(&Found) -> bool) {
+    // Such an archive has the time of its compression.
+    let has_late_time = |file: &Found| {
+        has_compressed_extension(file_name(&file.path))
+            && !file.stat.has_kept_time()
+            && is_new(file)
+    };
+    let mut last_lines = BTreeMap::new();
+    if files.iter().any(has_late_time) {
+        let times: BTreeMap<&Path, WallNs> = files
+            .iter()
+            .map(|it| (&*it.path, it.stat.modified_at))
+            .collect();
+        for archive in files.iter().filter(|it| has_late_time(it)) {
+            last_lines.insert(archive.stat.inode, last_line_of(archive, &times));
+        }
+    }
+
+    files.sort_by_cached_key(|Found { stat, .. }| {
+        let last_line = last_lines
+            .get(&stat.inode)
+            .copied()
+            .unwrap_or(stat.modified_at);
+        // An archive that has got the time of its live log precedes that log.
+        let has_own_time = last_line == stat.modified_at;
+        (
+            last_line,
+            has_own_time,
+            stat.modified_at,
+            stat.inode.born_at,
+        )
+    });
+}
+
+/// The latest time at which the last line of an archive can have been written: before its compression, before the end
+/// of the day in its name, and before the last line of the live log.
+fn last_line_of(archive: &Found, times: &BTreeMap<&Path, WallNs>) -> WallNs {
+    /// A day in any time zone ends within this time after that day has begun in UTC.
+    const DAY_MAX: Duration = Duration::from_hours(24 + 12);
+    /// No day begins longer than this before it does in UTC.
+    const ZONE_LEAD_MAX: Duration = Duration::from_hours(14);
+
+    let mut latest = archive.stat.modified_at;
+    if times.contains_key(&*archive.path.with_extension("")) {
+        return latest;
+    }
+    let day = day_in_name(&archive.path);
+    if let Some(day) = day {
+        latest = latest.min(day + DAY_MAX);
+    }
+
+    let appended = numbered_original(file_name(&archive.path));
+    let mut live_paths = appended
+        .map(|name| archive.path.with_file_name(OsStr::from_bytes(name)))
+        .chain(unrotated_paths(&archive.path));
+    match live_paths.find_map(|path| times.get(&*path)) {
+        // A log that has ended before that day is a leftover, and not the archive's successor.
+        Some(&live) if day.is_none_or(|day| day <= live + ZONE_LEAD_MAX) => latest.min(live),
+        _ => latest,
     }
 }
 

@@ -16,7 +16,7 @@ use super::indexed::List;
 use super::log::{Event, Log, State};
 use super::names::{dir_of, file_name};
 use super::neighbours::is_at;
-use super::order::inherited_sequences;
+use super::order::{inherited_sequences, sort_by_last_line};
 use super::{Now, Slot, Tail, retention};
 use crate::disk::{Disk, Found, Inode, Neighbour, has_compressed_extension};
 use crate::generation::Cause;
@@ -38,8 +38,9 @@ impl<D: Disk> Tail<D> {
             }
         }
         let mut found = self.list_files();
-        // Oldest files first, and an original before its copy, which is younger.
-        found.sort_by_cached_key(|found| (found.stat.modified_at, found.stat.inode.born_at));
+        sort_by_last_line(&mut found, |it| {
+            !self.known.owners.is_owned(it.stat.inode) && !self.ignored.contains_key(&it.stat.inode)
+        });
         let inodes: BTreeSet<Inode> = found.iter().map(|found| found.stat.inode).collect();
         let inherited = self.forget_archived_files(&found, &inodes);
         // At the start all files are new, and a list that grows would take twice the memory.

@@ -99,6 +99,7 @@ impl SimInode {
         // The end of the millisecond. A time before the birth would make a new file look like the result of `cp -p`.
         let modified_at = WallNs::new(self.modified_ms * 1_000_000 + 999_999);
         Stat {
+            compressed_size: 0,
             inode: self.inode,
             size: (self.text.len() + self.padding) as u64,
             modified_at,
