@@ -10,7 +10,7 @@ mod tests;
 
 /// The error for a text that is not a duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected a duration with its unit, such as 150ms, 2s or 1m")]
+#[error("expected a duration with its unit, such as 150ms, 2s, 1m, 3h, 90d or 4w")]
 pub struct DurationError;
 
 const UNITS: [(&str, u64); 7] = [

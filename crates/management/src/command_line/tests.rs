@@ -120,7 +120,7 @@ fn messages_say_where_what_was_found_and_what_was_expected() {
         &[],
         "# c\ntimeout: 5\n",
         &expect![
-            "/etc/e.yml:2: timeout: found `5`, expected a duration with its unit, such as 150ms, 2s or 1m"
+            "/etc/e.yml:2: timeout: found `5`, expected a duration with its unit, such as 150ms, 2s, 1m, 3h, 90d or 4w"
         ],
     );
     refused(

@@ -65,10 +65,19 @@ impl StoreCommand<'_> {
             if let Some(counts) = stored_counts.get_mut(&saved.seal.origin.generation) {
                 counts.push((saved.dir.clone(), saved.seal.objects));
             }
-            let notes = findings.add(saved, totals);
-            (args.deep || dir.is_some() || !notes.is_empty()).then_some(Need::Wanted)
+            findings.count(saved, totals);
+            let is_wanted = args.deep
+                || dir.is_some()
+                || saved.seal.origin.repairs.is_some()
+                || !Findings::default().check(saved, totals).is_empty();
+            Some(if is_wanted {
+                Need::Wanted
+            } else {
+                Need::Outside
+            })
         };
         let mut walk = Walk::open(&self.store, self.listed().await?, None, judge).await?;
+        walk.keep_wanted_and_unrepaired();
         for prefix in &walk.unreadable_dirs {
             findings.report_bad(&format!(
                 "{prefix}: these logs cannot be checked: their last object is damaged"
@@ -86,8 +95,7 @@ impl StoreCommand<'_> {
             .for_each_batch(async |batch| {
                 for piece in batch.iter().flat_map(|section| &section.pieces) {
                     if piece.is_first() {
-                        // The findings are counted already. Their notes come in the order of the logs.
-                        for note in Findings::default().add(&piece.saved, &piece.totals) {
+                        for note in findings.check(&piece.saved, &piece.totals) {
                             print_note(&note);
                         }
                         chain = args.deep.then(|| Chain {
@@ -201,17 +209,20 @@ impl Findings {
         }
     }
 
-    /// Compares the number and size of the listed objects with the totals in the seal or the last object.
-    /// Returns the notes about the generation.
-    fn add(&mut self, saved: &Saved, totals: &Totals) -> Vec<String> {
-        let seal = &saved.seal;
-        let prefix = &saved.dir;
-        let mut notes = Vec::new();
+    fn count(&mut self, saved: &Saved, totals: &Totals) {
         self.objects += totals.objects;
         self.bytes += saved
             .parts()
             .map(|(object, end)| end - object.start.min(end))
             .sum::<u64>();
+    }
+
+    /// Compares the number and size of the listed objects with the totals in the seal or the last object.
+    /// Returns the notes about the generation.
+    fn check(&mut self, saved: &Saved, totals: &Totals) -> Vec<String> {
+        let seal = &saved.seal;
+        let prefix = &saved.dir;
+        let mut notes = Vec::new();
         self.gaps += seal.gaps.len();
         for key in &saved.damaged {
             self.bad += 1;

@@ -5,6 +5,7 @@
 
 mod batches;
 mod opening;
+mod repairs;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -24,6 +25,7 @@ use super::select::Selection;
 use crate::store::remote::Remote;
 pub(super) use batches::{Piece, Section};
 pub(super) use opening::{Archive, Opened};
+use repairs::{Repair, remove_repaired};
 
 /// The selected generations, in the order in which they were written.
 pub(super) struct Walk<'a> {
@@ -44,13 +46,16 @@ pub(super) struct Entry {
     name: Rc<str>,
     modified_at: WallNs,
     has_objects: bool,
+    /// The offset in the file at which the generation ends.
+    end: u64,
+    repair: Option<Box<Repair>>,
 }
 
 /// Whether a command gets the objects of a generation, and why not.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Need {
     Wanted,
-    /// The timestamps are outside the window.
+    /// The command has no use for them, such as when the timestamps are outside the window.
     Outside,
     /// There are no timestamps.
     Untimed,
@@ -102,6 +107,11 @@ impl<'a> Walk<'a> {
                     let seal = &opened.saved.seal;
                     let origin = &seal.origin;
                     let namesake = entries.last().filter(|last| *last.name == origin.name);
+                    let repaired = origin
+                        .repairs
+                        .and_then(|id| catalog.find(&origin.stream, id));
+                    let is_intact = opened.totals.objects as u64 == u64::from(seal.objects)
+                        && opened.saved.damaged.is_empty();
                     entries.push(Entry {
                         position,
                         need,
@@ -114,6 +124,8 @@ impl<'a> Walk<'a> {
                             .map_or_else(|| origin.name.as_str().into(), |it| Rc::clone(&it.name)),
                         modified_at: seal.modified_at,
                         has_objects: opened.totals.objects > 0,
+                        end: seal.end,
+                        repair: repaired.map(|of| Box::new(Repair { of, is_intact })),
                     });
                     if kept.len() < archive.limits.seals {
                         kept.insert(position, Box::new(opened));
@@ -138,8 +150,16 @@ impl<'a> Walk<'a> {
         })
     }
 
-    /// Puts the generations of each log file together. Until then, each generation counts as a file.
+    /// Leaves out the generations that are not wanted, and those of files that were uploaded again as a repair.
+    pub(super) fn keep_wanted_and_unrepaired(&mut self) {
+        remove_repaired(&mut self.entries);
+        self.entries.retain(|entry| entry.need == Need::Wanted);
+    }
+
+    /// Puts the generations of each log file together. Until then, each generation counts as a file. Of a file that was
+    /// uploaded again as a repair, only that upload remains.
     pub(super) fn group_by_file(&mut self) {
+        remove_repaired(&mut self.entries);
         let catalog = &self.archive.catalog;
         let stream = |entry: &Entry| catalog.stream(entry.position);
         for entries in self

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use testing::{Child, free_address, http, wait};
 
+use crate::compressed::gzip;
 use crate::harness::{Rig, assert_same, lines};
 
 /// A running log-sidecar that is ready.
@@ -91,6 +92,27 @@ fn logs_that_are_rotated_and_deleted_during_a_pause_are_saved_afterwards() {
     rig.until_saved(lines(0..written).len() as u64);
     sidecar.wait_until_ready();
     rig.finish(sidecar.child, written);
+}
+
+#[test]
+fn a_deleted_archive_is_pinned_with_its_size_on_disk() {
+    let rig = Rig::new("cut: {age: 100ms}\nmax-pinned: 2MiB");
+    rig.configure("*.log*");
+    let sidecar = Sidecar::start(&rig);
+    sidecar.pause();
+    let text = lines(0..100_000);
+    let archive = gzip(&text);
+    let path = rig.logs().join("a.log.1.gz");
+    fs::write(&path, &archive).unwrap();
+    sidecar.wait_for_metric("log_sidecar_unsaved_bytes", text.len());
+
+    fs::remove_file(&path).unwrap();
+    sidecar.wait_for_metric("log_sidecar_pinned_bytes", 1);
+    let pinned = sidecar.metric("log_sidecar_pinned_bytes");
+    assert_eq!(pinned as usize, archive.len());
+
+    sidecar.request("resume", "");
+    rig.finish(sidecar.child, 100_000);
 }
 
 #[test]

@@ -16,6 +16,7 @@ mod layouts;
 
 mod batches;
 mod commands;
+mod compressed;
 mod crashes;
 mod described;
 mod descriptors;

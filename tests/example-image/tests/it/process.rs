@@ -75,7 +75,7 @@ fn a_wrong_configuration_ends_with_2_and_one_message() {
         &[grace],
         2,
         &expect![[r#"
-        example-image: EXAMPLE_IMAGE_GRACE: found `soon`, expected a duration with its unit, such as 150ms, 2s or 1m
+        example-image: EXAMPLE_IMAGE_GRACE: found `soon`, expected a duration with its unit, such as 150ms, 2s, 1m, 3h, 90d or 4w
     "#]],
     );
     check(

@@ -71,6 +71,9 @@ pub struct Origin {
     /// The generation before this one in the same file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follows: Option<GenerationId>,
+    /// The generation of which the store has lost objects, if this one has the whole file again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repairs: Option<GenerationId>,
     /// Name of the first file, as [`escaped`] gives it.
     pub name: String,
 }
@@ -110,6 +113,9 @@ pub struct Generation {
     /// lost objects of it.
     #[serde(default)]
     pub replaces: Option<Box<GenerationId>>,
+    /// See [`Origin::repairs`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repairs: Option<Box<GenerationId>>,
     /// Name of the first file, as [`escaped`] gives it.
     pub name: Arc<str>,
     /// Template of the stream's directory in the store, with placeholders such as `{date}`; see [`PLACE_NAMES`].
@@ -293,6 +299,7 @@ impl Generation {
             sequence,
             follows: None,
             replaces: None,
+            repairs: None,
             name: escaped(
                 found
                     .path
@@ -415,6 +422,7 @@ impl Generation {
     #[must_use]
     pub(crate) fn origin(&self) -> Origin {
         Origin {
+            repairs: self.repairs.as_deref().copied(),
             stream: self.stream.to_string(),
             generation: self.id,
             sequence: self.sequence,

@@ -23,15 +23,15 @@ use redaction::Redaction;
 use timestamps::WallNs;
 
 use crate::archive::{GenerationKey, Saved};
+use crate::disk::Destination;
 use crate::disk::{Disk, File, Found, Inode, Source, WINDOW_BYTES};
 use crate::generation::{Generation, GenerationId, Phase, time_in_dir};
 use crate::journal::JournalState;
 use crate::object::Encoder;
 use crate::period::Timestamps;
 use crate::store::{Failure, Reader};
-use crate::disk::Destination;
-use crate::tail::{has_spelled_timestamp, unrotated_paths};
 use crate::tail::{HeldFile, Now, Tail, numbered};
+use crate::tail::{has_spelled_timestamp, unrotated_paths};
 use catalog::{Catalog, FileId};
 use comparison::Common;
 pub use content::same_content;
@@ -449,6 +449,7 @@ fn generation(found: &Found, file: &Source<impl File>, common: Common) -> Option
         sequence: origin.sequence,
         follows: origin.follows.map(Box::new),
         replaces: None,
+        repairs: origin.repairs.map(Box::new),
         name: origin.name.into(),
         place: Arc::clone(&found.dir),
         inode: found.stat.inode,

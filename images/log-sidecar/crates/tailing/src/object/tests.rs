@@ -8,6 +8,7 @@ use crate::generation::GenerationId;
 fn label() -> Label {
     Label {
         origin: Origin {
+            repairs: None,
             stream: "web".to_owned(),
             generation: GenerationId {
                 file: 1,

@@ -93,7 +93,7 @@ impl Incidents {
                 warn!(target: LOG_TARGET, %path, "a log was deleted while it was closed for lack of file descriptors, so its last lines may be lost; raise the limit (`ulimit -n`, or `--ulimit nofile=65536` with docker run)");
             }
             Incident::ClosedWithUnknownWriters => {
-                info!(target: LOG_TARGET, %path, "closed a deleted log that another program may still have open; further lines in it cannot be saved");
+                warn!(target: LOG_TARGET, %path, "closed a deleted log that another program may still have open; further lines in it cannot be saved");
             }
         }
     }

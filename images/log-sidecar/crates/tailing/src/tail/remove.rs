@@ -96,6 +96,7 @@ impl<D: Disk> Tail<D> {
             name: old.name,
             closed_at: old.closed_at,
             replaces: Some(Box::new(old.id)),
+            repairs: Some(Box::new(old.id)),
             ..self.first_generation(found, old.sequence, now)
         };
         self.known.disown(slot);
