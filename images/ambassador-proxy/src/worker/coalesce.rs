@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use timestamps::MonotonicUs;
 
-/// With fewer clients that have sent something in the last millisecond, there is no pause.
+/// With fewer active clients, there is no pause.
 const ACTIVE_CLIENTS_MIN: u32 = 8;
 /// After a longer wait for an event there is no pause, because messages do not follow each other closely, in µs.
 const WAIT_US_MAX: u64 = 50;

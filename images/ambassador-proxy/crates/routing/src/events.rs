@@ -10,6 +10,7 @@
 //! its requests, and never a byte of another client's reply.
 
 mod abandoned;
+mod activity;
 mod clients;
 mod dedicated;
 mod handshake;
@@ -31,10 +32,10 @@ pub mod simulation;
 mod tests;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use timestamps::{MonotonicMs, MonotonicUs, WallUs};
 
+use self::activity::Activity;
 use self::clients::unblock_upstreams;
 use self::read_ahead::{YIELD_AFTER, may_yield};
 use crate::client::Client;
@@ -60,10 +61,7 @@ pub struct Core {
     generation: u32,
     /// The present millisecond of the worker's clock.
     current_millisecond: MonotonicMs,
-    /// How many clients have sent something in the present millisecond.
-    active_clients_now: u32,
-    /// How many clients have sent something in the millisecond before the present one.
-    active_clients: u32,
+    activity: Activity,
     /// When to look for clients that delay others by not reading their replies.
     slow_client_check: MonotonicUs,
     /// When to look for clients that write and do not read.
@@ -106,8 +104,7 @@ impl Core {
             clients_to_resume: Vec::new(),
             generation: 0,
             current_millisecond: MonotonicMs::ZERO,
-            active_clients_now: 0,
-            active_clients: 0,
+            activity: Activity::default(),
             slow_client_check: NEVER,
             writer_check: NEVER,
             next_retry: NEVER,
@@ -135,9 +132,7 @@ impl Core {
         self.upstreams.now = now;
         let millisecond = millisecond_of(now);
         if millisecond != self.current_millisecond {
-            let is_next = millisecond == self.current_millisecond + Duration::from_millis(1);
-            self.active_clients = if is_next { self.active_clients_now } else { 0 };
-            self.active_clients_now = 0;
+            self.activity.set_now(millisecond);
             self.current_millisecond = millisecond;
             self.check_ejections();
         }
@@ -148,10 +143,10 @@ impl Core {
         self.upstreams.wall_clock = WallClock::new(wall, self.upstreams.now);
     }
 
-    /// How many clients have sent something in the last full millisecond.
+    /// How many clients have sent something in the last full millisecond, or a pipeline in the last few.
     #[inline]
     pub fn active_clients(&self) -> u32 {
-        self.active_clients
+        self.activity.active_clients()
     }
 
     /// When to call [`Core::expire`]. [`MonotonicUs::NEVER`] if nothing is due.

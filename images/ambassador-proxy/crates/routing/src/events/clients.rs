@@ -19,7 +19,6 @@ use crate::requests::{handle_remainder, handle_requests};
 use crate::state::passthrough::Passthrough;
 use crate::state::request::ClientId;
 use crate::table::{ClientIndex, PoolIndex};
-use crate::time::millisecond_of;
 
 impl Core {
     /// Adds a client that has connected to the pool with the index `pool`.
@@ -104,9 +103,7 @@ impl Core {
     #[inline]
     pub(super) fn handle_input(&mut self, index: ClientIndex, bytes: &[u8]) {
         let client = &mut self.clients[index];
-        if millisecond_of(client.flow.last_input()) != self.current_millisecond {
-            self.active_clients_now += 1;
-        }
+        let previous_input = client.flow.last_input();
         client.flow.note_input(self.upstreams.now);
         let first_new_seq = client.replies.next_seq();
         if client.remainder.is_empty() {
@@ -118,6 +115,8 @@ impl Core {
             client.remainder.extend_from_slice(bytes);
             handle_remainder(client, &mut self.upstreams);
         }
+        let requests = client.replies.next_seq().saturating_sub(first_new_seq);
+        self.activity.note_input(previous_input, requests);
         self.after_client_input(index, first_new_seq);
     }
 
