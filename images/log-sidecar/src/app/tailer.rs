@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use management::{ConfigError, Drain, Handle, Loaded, LoggedReasons, NamedMutex, Reloaded};
@@ -35,6 +35,8 @@ pub(crate) struct Tailer {
     tail: NamedMutex<Tail<Local>>,
     /// Wakes upload threads: there may be something to save, or the process exits.
     pub(super) changed: Condvar,
+    /// The number of upload threads that have a job. It changes only while `tail` is locked.
+    pub(super) running_uploads: AtomicUsize,
     /// A copy of the state for metrics and health checks, which cannot wait for `tail`.
     pub(crate) snapshot: NamedMutex<Snapshot>,
     /// Why uploads have failed since the last successful one.
@@ -76,6 +78,7 @@ impl Tailer {
             journal,
             tail: NamedMutex::new("logs", tail),
             changed: Condvar::new(),
+            running_uploads: AtomicUsize::new(0),
             snapshot: NamedMutex::new("statistics", Snapshot::default()),
             upload_failures: Mutex::default(),
             counters: Counters::default(),
@@ -89,8 +92,8 @@ impl Tailer {
 
     /// Starts the threads, which run until the process exits.
     pub(crate) fn start(self: &Arc<Self>, handle: &Handle) -> std::io::Result<()> {
-        for _ in 0..self.config.spare.uploads {
-            self.start_upload_thread()?;
+        for rank in 0..self.config.spare.uploads {
+            self.start_upload_thread(rank)?;
         }
         let tailer = Arc::clone(self);
         let heartbeat = handle.heartbeat("tail");

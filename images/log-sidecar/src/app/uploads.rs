@@ -1,6 +1,7 @@
 //! The threads that upload logs.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Instant;
 
@@ -10,17 +11,20 @@ use tailing::period::Timestamps;
 use tailing::save::{Outcome, Saver};
 use tailing::store::Failure;
 use tailing::store::pause::Pause;
+use tailing::tail::Tail;
 use tracing::{info, warn};
 
 use super::status::REPAIR_STORE;
 use super::tailer::Tailer;
 use crate::config::DateFrom;
+use crate::disk::local::Local;
 
 impl Tailer {
-    pub(super) fn start_upload_thread(self: &Arc<Self>) -> std::io::Result<()> {
+    /// `rank` is the number of upload threads that were started before this one.
+    pub(super) fn start_upload_thread(self: &Arc<Self>, rank: usize) -> std::io::Result<()> {
         let tailer = Arc::clone(self);
         let thread = thread::Builder::new().name("save".to_owned());
-        thread.spawn(move || tailer.upload())?;
+        thread.spawn(move || tailer.upload(rank))?;
         Ok(())
     }
 
@@ -30,7 +34,7 @@ impl Tailer {
     }
 
     /// Uploads the parts that are due, until the process exits.
-    fn upload(&self) {
+    fn upload(&self, rank: usize) {
         let pace = |bytes| self.rate_limiter.wait(bytes, || self.is_urgent());
         let wait = |attempt, failure: &Failure| self.wait_for_store(attempt, failure);
         let has_line_dates = self.config.date_from == DateFrom::Lines;
@@ -47,7 +51,9 @@ impl Tailer {
 
         let mut tail = self.lock();
         while !self.is_exiting() {
-            let job = if self.may_upload() {
+            // Each thread that has worked keeps the memory of its buffers, so the first ones get all work they can take.
+            let is_needed = self.running_uploads.load(Ordering::Relaxed) >= rank;
+            let job = if is_needed && self.may_upload() {
                 tail.next(self.now())
             } else {
                 None
@@ -57,6 +63,8 @@ impl Tailer {
                 self.changed.wait(&mut tail);
                 continue;
             };
+            self.running_uploads.fetch_add(1, Ordering::Relaxed);
+            self.wake_uploads_if_due(&mut tail);
             drop(tail);
             let started = Instant::now();
             let outcome = saver.save(&job.part, self.now().wall);
@@ -70,6 +78,7 @@ impl Tailer {
                 self.store_has_responded();
             }
             tail = self.lock();
+            self.running_uploads.fetch_sub(1, Ordering::Relaxed);
             // A store that did not respond at startup is tested before the first upload.
             if let Some(fencing) = self.store.tested_fencing() {
                 tail.note_store(self.config.store.id(), fencing);
@@ -79,6 +88,15 @@ impl Tailer {
             if !tail.is_due(self.now()) && self.snapshot.lock().is_search_postponed {
                 self.wake();
             }
+            if rank > 0 {
+                self.wake_uploads_if_due(&mut tail);
+            }
+        }
+    }
+
+    pub(super) fn wake_uploads_if_due(&self, tail: &mut Tail<Local>) {
+        if self.may_upload() && tail.is_due(self.now()) {
+            self.changed.notify_all();
         }
     }
 

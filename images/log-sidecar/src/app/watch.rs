@@ -104,9 +104,7 @@ impl Tailer {
             postponed_until = self.postponed_search(&mut tail);
             next_poll = postponed_until.unwrap_or(next_poll);
             self.snapshot.lock().is_search_postponed = postponed_until.is_some();
-            if self.may_upload() && tail.is_due(self.now()) {
-                self.changed.notify_all();
-            }
+            self.wake_uploads_if_due(&mut tail);
             drop(tail);
 
             let interval = if is_draining {
