@@ -56,7 +56,7 @@ pub(super) fn read(text: &str, format: Format) -> Result<Vec<ReadFamily>> {
             let Some(family) = families.last_mut().filter(|_| help.is_none()) else {
                 return wrong("the metric has no TYPE line");
             };
-            let sample = sample(line, format)?;
+            let sample = sample(line, family.kind, format)?;
             let suffix = sample.name.strip_prefix(&family.name);
             if !suffix.is_some_and(|suffix| suffixes(family.kind, format).contains(&suffix)) {
                 return wrong("the sample does not belong to the TYPE line before it");
@@ -71,7 +71,7 @@ pub(super) fn read(text: &str, format: Format) -> Result<Vec<ReadFamily>> {
     }
 }
 
-fn sample(line: &str, format: Format) -> Result<Sample> {
+fn sample(line: &str, kind: Kind, format: Format) -> Result<Sample> {
     let wrong = |what: &str| anyhow!("{what}: {line:?}");
     let (name, mut labels, value) = match line.split_once('{') {
         Some((name, rest)) => {
@@ -91,7 +91,9 @@ fn sample(line: &str, format: Format) -> Result<Sample> {
         }
     };
     let value = number(value).ok_or_else(|| wrong("the value is not a number"))?;
-    if let Some((name, text)) = labels.last_mut()
+    // These names mean nothing special for a counter or a gauge.
+    if !matches!(kind, Kind::Counter | Kind::Gauge)
+        && let Some((name, text)) = labels.last_mut()
         && matches!(name.as_str(), "le" | "quantile")
         && let Some(value) = number(text)
     {
