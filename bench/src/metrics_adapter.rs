@@ -3,14 +3,15 @@
 //!
 //! In reading order: `programs` starts the programs and reads their metrics, `socket` reads what the
 //! kernel dropped, `blast` generates load, and `java` starts a JVM with beans. The groups of
-//! measurements are `steady` (statsd at a fixed rate), `statsd` (bursts), `memory` (many series)
-//! and `jmx` (beans).
+//! measurements are `steady` (statsd at a fixed rate), `statsd` (bursts), `memory` (many series),
+//! `otlp` (OpenTelemetry) and `jmx` (beans).
 
 mod blast;
 mod java;
 mod jmx;
 mod memory;
 mod merging;
+mod otlp;
 mod programs;
 mod socket;
 mod statsd;
@@ -39,6 +40,7 @@ pub(crate) const IMAGE: Image = Image {
         ("steady", steady::run),
         ("statsd", statsd::run),
         ("memory", memory::run),
+        ("otlp", otlp::run),
         ("jmx", jmx::run),
         ("merging", merging::run),
     ],

@@ -24,7 +24,7 @@ struct Run {
     tests: &'static str,
 }
 
-const RUNS: [Run; 21] = [
+const RUNS: [Run; 22] = [
     Run {
         image: "ambassador-proxy",
         repetitions: 3,
@@ -84,6 +84,12 @@ const RUNS: [Run; 21] = [
         repetitions: 1,
         amount: CASES,
         tests: "--release -p statsd --lib",
+    },
+    Run {
+        image: "metrics-adapter",
+        repetitions: 1,
+        amount: SEEDS,
+        tests: "--release -p otlp --lib",
     },
     Run {
         image: "scatter-gather",

@@ -2,6 +2,7 @@
 
 mod inputs;
 mod losses;
+mod otlp_status;
 mod reload;
 mod status;
 #[cfg(test)]
@@ -233,6 +234,9 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     });
     for pulled in &app.live().pulled {
         pulled.keep_alive();
+    }
+    if let Some(otlp) = &app.otlp {
+        otlp.start(&handle);
     }
     handle.spawn("page", web::serve(Arc::clone(&app)));
     handle.set_pod_readiness(|| PodReadiness::Ready);

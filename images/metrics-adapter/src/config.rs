@@ -99,7 +99,7 @@ pub struct Config {
     pub web: WebConfig,
     /// Sockets of pushed inputs, if there are any.
     pub ingest: Option<IngestConfig>,
-    /// Whether the file lists a pushed input. The default statsd ports may be unused on purpose.
+    /// Whether the file lists a statsd or Graphite input. The default statsd ports may be unused on purpose.
     pub expects_pushes: bool,
     /// Pulled inputs in their order; names differ.
     pub pulled: Vec<PulledConfig>,
@@ -169,6 +169,7 @@ impl Config {
         let (Request::Own { args, .. } | Request::Statsd { args, .. } | Request::Jmx { args, .. }) =
             request;
         prometheus::add_flags(&mut config, args, env)?;
+        pushed::add_otlp_flags(&mut config.ingest, args);
         config.check_addresses()?;
         config.check_expected_images()?;
         config.warnings.extend(config.file_warnings());
@@ -230,7 +231,12 @@ impl Config {
         let mut tcp = vec![&self.web.listen];
         let mut udp = Vec::new();
         if let Some(plan) = &self.ingest {
-            tcp.extend(plan.tcp.iter().chain(&plan.graphite_tcp));
+            tcp.extend(
+                plan.tcp
+                    .iter()
+                    .chain(&plan.graphite_tcp)
+                    .chain(&plan.otlp.listen),
+            );
             udp.extend(plan.udp.iter().chain(&plan.graphite_udp));
         }
         for (protocol, mut addresses) in [("TCP", tcp), ("UDP", udp)] {
@@ -275,13 +281,14 @@ impl Config {
         let Some(plan) = &self.ingest else {
             return BTreeMap::new();
         };
-        let plan: [(&str, &dyn std::fmt::Debug); 11] = [
+        let plan: [(&str, &dyn std::fmt::Debug); 12] = [
             ("udp", &plan.udp),
             ("tcp", &plan.tcp),
             ("unixgram", &plan.unixgram),
             ("unixgram-mode", &plan.unixgram_mode),
             ("graphite udp", &plan.graphite_udp),
             ("graphite tcp", &plan.graphite_tcp),
+            ("otlp", &plan.otlp),
             ("read-buffer", &plan.read_buffer),
             ("dialects", &plan.dialects),
             ("cache-size", &plan.cache_size),

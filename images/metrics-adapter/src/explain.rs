@@ -55,6 +55,9 @@ fn write_summary(config: &Config, out: &mut impl Write) -> std::io::Result<()> {
             let rules = plan.graphite_mapping.rules().len();
             writeln!(out, "graphite: {}; rules: {rules}", graphite.join(", "))?;
         }
+        if !plan.otlp.listen.is_empty() {
+            writeln!(out, "otlp: {}", plan.otlp.listen.join(", "))?;
+        }
     }
     for pulled in &config.pulled {
         writeln!(out, "input {}: {}", pulled.name, pulled.kind.address())?;

@@ -6,7 +6,8 @@
 //! application sends.
 //!
 //! [`Core`] decides what a line does and is pure; `reader` is the thread, with `sockets`,
-//! `receive` (datagrams), `framing` (streams) and `relay` for what it touches.
+//! `receive` (datagrams), `framing` (streams) and `relay` for what it touches. `points` adds OTLP requests, on other
+//! threads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -27,6 +28,7 @@ mod failures;
 mod fair_mutex;
 mod framing;
 mod outdated;
+mod points;
 mod reader;
 mod receive;
 mod rejections;
@@ -44,6 +46,9 @@ pub use counters::{
 };
 pub use fair_mutex::FairMutex;
 pub(crate) use outdated::Revision;
+pub use points::OtlpConfig;
+use points::Points;
+pub(crate) use points::PointsError;
 use reader::Reader;
 pub use rejections::Rejection;
 use saved_state::Saving;
@@ -69,6 +74,8 @@ pub struct IngestConfig {
     pub graphite_tcp: Vec<String>,
     /// host:port each, Graphite plaintext over UDP.
     pub graphite_udp: Vec<String>,
+    /// The OTLP input, whose ports `otlp_server` binds.
+    pub otlp: OtlpConfig,
     /// Wanted receive buffer of UDP and unix sockets, in bytes; 0 for the system's default.
     pub read_buffer: usize,
     /// Tag dialects of statsd.
@@ -95,6 +102,8 @@ pub struct Ingest {
     // Locked in this order.
     registry: FairMutex<Registry>,
     core: FairMutex<Core>,
+    points: Points,
+    has_otlp: bool,
     started: Instant,
     listeners: Vec<Arc<ListenerCounters>>,
     relays: Vec<Arc<RelayCounters>>,
@@ -147,6 +156,8 @@ impl Ingest {
         Ok(Arc::new(Self {
             core: FairMutex::new("line cache", core),
             registry: FairMutex::new("series", Registry::new(config.limits)),
+            points: Points::new(&config.otlp, config.limits.bytes_max),
+            has_otlp: !config.otlp.listen.is_empty(),
             started: Instant::now(),
             listeners: reader.counts(),
             relays: reader.relay_counts(),
@@ -208,9 +219,10 @@ impl Ingest {
         }
     }
 
-    /// The number of statsd and Graphite lines since the start.
+    /// The number of statsd lines, Graphite lines and OTLP points since the start.
     pub(crate) fn lines(&self) -> u64 {
-        self.core().lines()
+        let points = self.points.count();
+        self.core().lines() + points
     }
 
     /// Records that a response has all series, with the values of at least this many lines.

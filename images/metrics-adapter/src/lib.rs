@@ -1,7 +1,8 @@
-//! Converts statsd, Graphite, JMX, Jolokia and JSON metrics to the Prometheus format.
+//! Converts statsd, Graphite, OTLP, JMX, Jolokia and JSON metrics to the Prometheus format.
 //!
 //! *Push* inputs (statsd, Graphite) are read by one thread in [`ingest`]. The crate `statsd` parses, maps and
-//! aggregates their lines. *Pull* inputs are read on each scrape by [`pull`], through [`collector`] (JMX), [`jolokia`]
+//! aggregates their lines. `otlp_server` adds OpenTelemetry metrics to the same series, through the crate `otlp`.
+//! *Pull* inputs are read on each scrape by [`pull`], through [`collector`] (JMX), [`jolokia`]
 //! or [`json`]. The crate `jmx-rules` or a statsd mapping converts their values, and only the last good result is kept.
 //! [`web`] serves both kinds, encoded by the crate `exposition`.
 //!
@@ -13,6 +14,7 @@ pub mod app;
 pub mod config;
 
 pub mod ingest;
+mod otlp_server;
 
 pub mod collector;
 
@@ -40,7 +42,7 @@ pub const IMAGE: Image = Image {
     name: "metrics-adapter",
     version: env!("CARGO_PKG_VERSION"),
     pattern: "adapter",
-    about: "Exports statsd, JMX, Graphite, Jolokia and JSON to Prometheus, and merges /metrics endpoints",
+    about: "Exports statsd, OTLP, JMX, Graphite, Jolokia and JSON to Prometheus, and merges /metrics endpoints",
     probe_port: 9631,
     admin_port: 9632,
 };

@@ -4,6 +4,7 @@
 //! probe port, with the adapter's own.
 
 mod adapter;
+mod otlp;
 mod statsd;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ use management::{Families, Load, Metric, Traffic, TrafficKind, TrafficSource};
 use crate::IMAGE;
 use crate::config::Mode;
 use crate::ingest::Counters;
+use crate::otlp_server::Refusals;
 use crate::state::{self, AppState};
 
 const BUILD_INFO_HELP: &str = "Always 1; the version label is the version of metrics-adapter";
@@ -32,6 +34,12 @@ pub fn declared() -> Vec<Metric> {
     adapter::pushed(
         &Counters::default(),
         &registry::Counters::default(),
+        &mut own,
+    );
+    otlp::read(
+        &::otlp::Report::default(),
+        &Refusals::default(),
+        0,
         &mut own,
     );
     own.declared()
@@ -60,6 +68,14 @@ pub(crate) fn read(app: &AppState, all: &mut Families) {
         let counters = ingest.counters();
         let registry = ingest.registry().lock().counters();
         adapter::pushed(&counters, &registry, all);
+        if let Some(server) = &app.otlp {
+            otlp::read(
+                &ingest.points_report(),
+                &server.refusals(),
+                ingest.sender_bytes(),
+                all,
+            );
+        }
         if app.mode != Mode::Statsd {
             statsd::read(&counters, registry.series, app.handle.reloads(), all);
         }
@@ -155,6 +171,7 @@ impl TrafficSource for AppState {
         if let Some(ingest) = &self.ingest {
             all.extend(ingest.snapshot());
         }
+        all.extend(self.otlp.iter().flat_map(|server| server.traffic()));
         all.extend(self.live().pulled.iter().map(|pulled| {
             let counters = pulled.counters();
             Traffic {

@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use crate::auth::Auth;
 use crate::config::{Config, Mode, PullLimits, WebConfig};
 use crate::ingest::{Ingest, IngestConfig};
+use crate::otlp_server::OtlpServer;
 use crate::pull::{InputContext, Probes, Pulled, Sidecars};
 use crate::watched_rules::WatchedRules;
 
@@ -27,6 +28,7 @@ pub(crate) struct AppState {
     pub mode: Mode,
     /// Reader of push inputs, if there are any.
     pub ingest: Option<Arc<Ingest>>,
+    pub otlp: Option<Arc<OtlpServer>>,
     /// Limits of pull inputs.
     pub limits: PullLimits,
     /// The rules file that each request checks for changes, in `jmx_exporter` mode.
@@ -96,12 +98,23 @@ impl AppState {
         let limits = config.pull;
         let watched = config.watched.clone().map(WatchedRules::new);
         let (live, ingest_config) = Live::new(config, started, None)?;
+        let otlp_addresses = ingest_config.as_ref().map(|it| it.otlp.listen.clone());
+        let ingest = ingest_config.map(Ingest::bind).transpose()?;
+        let otlp = match (&ingest, otlp_addresses) {
+            (Some(ingest), Some(addresses)) if !addresses.is_empty() => {
+                let server =
+                    OtlpServer::bind(&addresses, Arc::clone(ingest), limits.body_bytes_max)?;
+                Some(Arc::new(server))
+            }
+            _ => None,
+        };
 
         Ok(Self {
             handle: handle.clone(),
             listener,
             mode,
-            ingest: ingest_config.map(Ingest::bind).transpose()?,
+            ingest,
+            otlp,
             limits,
             watched,
             started,

@@ -46,6 +46,7 @@ pub(super) fn push_addresses(config: &IngestConfig) -> Value {
             "relay": config.relay,
         },
         "graphite": {"udp": config.graphite_udp, "tcp": config.graphite_tcp},
+        "otlp": {"listen": config.otlp.listen},
     })
 }
 
@@ -81,6 +82,9 @@ pub(super) fn describe(app: &AppState, push_addresses: Option<&Value>) -> Value 
         ] {
             inputs[protocol] = addresses[protocol].clone();
             inputs[protocol]["rules"] = rules.into();
+        }
+        if app.otlp.is_some() {
+            inputs["otlp"] = addresses["otlp"].clone();
         }
     }
     inputs

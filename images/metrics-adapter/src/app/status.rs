@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use management::facts::{Facts, Level, Table, event_lifetime, rough_size};
 
-use super::losses;
+use super::{losses, otlp_status};
 use crate::ingest::{Ingest, ListenerCounters, RelayCounters};
 use crate::pull::Pulled;
 use crate::state::AppState;
@@ -68,6 +68,9 @@ pub(super) fn describe(app: &AppState, facts: &mut Facts) {
             add_rejection(ingest, facts);
         }
         add_relays(&ingest.relay_counters(), facts);
+        if let Some(server) = &app.otlp {
+            otlp_status::describe(server, &ingest.points_report(), facts);
+        }
     }
     losses::count_pulled(configured.iter().chain(&targets), app, facts);
     if !has_data {

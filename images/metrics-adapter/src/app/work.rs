@@ -19,7 +19,7 @@ impl Drain for Work {
         self.app.listener.close();
     }
 
-    /// Refuses scrapes. Pushed lines are still read, because the kernel would drop datagrams otherwise.
+    /// Refuses scrapes. Pushed metrics are still received, because datagrams and deltas would be lost otherwise.
     fn pause(&self) {
         self.app.is_paused.store(true, Ordering::Relaxed);
     }

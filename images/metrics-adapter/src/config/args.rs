@@ -27,6 +27,9 @@ pub struct Args {
     #[arg(long, value_name = "[HOST]:PORT", default_value = ":9125", value_delimiter = ',',
           value_parser = listen_address)]
     pub statsd_listen: Vec<String>,
+    /// Address for OpenTelemetry metrics over gRPC and HTTP, such as :4317 or :4318. Repeatable
+    #[arg(long, value_name = "[HOST]:PORT", value_delimiter = ',', value_parser = listen_address)]
+    pub otlp_listen: Vec<String>,
 
     /// Metrics endpoint of another program to merge into ours. NAME becomes its label `input`. Repeatable
     #[arg(long, value_name = "[NAME=]URL", value_delimiter = ',')]
@@ -53,19 +56,19 @@ pub struct Args {
     /// Export the Java agent's `jvm_*` and `process_*` metrics for each JVM input
     #[arg(long)]
     pub jvm_metrics: bool,
-    /// Maximum number of statsd and Graphite series
+    /// Maximum number of statsd, Graphite and OTLP series
     #[arg(long, value_name = "COUNT", default_value_t = 200_000,
           value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub series_max: u64,
-    /// Maximum number of series per statsd or Graphite metric
+    /// Maximum number of series per pushed metric
     #[arg(long, value_name = "COUNT", default_value_t = 100_000,
           value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub family_series_max: u64,
-    /// Memory limit for statsd and Graphite series. Beyond it, `--overflow` applies and quantiles lose precision
+    /// Memory limit for pushed series. Beyond it, `--overflow` applies and quantiles lose precision
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 20,
           value_parser = bytes::within(1 << 20..=1 << 40))]
     pub series_bytes_max: u64,
-    /// Truncate statsd and Graphite metric names and label values to this length
+    /// Truncate pushed metric names and label values to this length
     #[arg(long, value_name = "BYTES", default_value_t = 1024,
           value_parser = bytes::within(16..=65_536))]
     pub label_bytes_max: u64,
@@ -96,7 +99,7 @@ pub struct PullLimits {
     /// When a JMX, Jolokia or JSON input times out, serve its last result up to this age
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration::parse)]
     pub stale_max: Duration,
-    /// Maximum size of a JSON, Jolokia or Prometheus response. Parsing a Jolokia response takes about 15 times its size in memory
+    /// Maximum size of a JSON, Jolokia or Prometheus response, and of a decompressed OTLP request. Parsing a Jolokia response takes about 15 times its size in memory
     #[arg(long, value_name = "BYTES", default_value_t = 16 << 20,
           value_parser = bytes::within(1024..=1 << 30))]
     pub body_bytes_max: u64,

@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::command;
 use super::keys::inputs::{
-    AttachKeys, GraphiteKeys, HttpKeys, JmxKeys, JsonKeys, ListenKeys, LoginKeys, PulledKeys,
-    ReplicaKeys, RulesKeys, StatsdKeys, TargetKeys, UrlKeys,
+    AttachKeys, GraphiteKeys, HttpKeys, JmxKeys, JsonKeys, ListenKeys, LoginKeys, OtlpKeys,
+    PulledKeys, ReplicaKeys, RulesKeys, StatsdKeys, TargetKeys, UrlKeys,
 };
 use super::keys::{ClientAuthKeys, FileKeys, TlsKeys};
 use super::native::LIMITS;
@@ -32,6 +32,7 @@ fn generated_files_are_current() {
         .and::<StatsdKeys>()
         .and::<GraphiteKeys>()
         .assert_current(IMAGE.name, "pushed-keys");
+    Table::of::<OtlpKeys>().assert_current(IMAGE.name, "otlp-keys");
     Table::of::<PulledKeys>()
         .and::<RulesKeys>()
         .and::<TargetKeys>()

@@ -126,6 +126,10 @@ fn inputs(
         match keys.inputs.0[index].r#type.0 {
             Source::Statsd => pushed::statsd(&mut plan, input, &mut seen)?,
             Source::Graphite => pushed::graphite(&mut plan, input, &mut seen)?,
+            Source::Otlp => {
+                pushed::otlp(&mut plan.otlp, input)?;
+                continue;
+            }
             Source::Pulled(source) => {
                 let pulled = inputs::pulled(index, source, input, args, env)?;
                 if config.pulled.iter().any(|known| known.name == pulled.name) {
@@ -165,6 +169,6 @@ fn inputs(
             }
         }
     }
-    config.ingest = pushes.then_some(plan);
+    config.ingest = (pushes || !plan.otlp.listen.is_empty()).then_some(plan);
     Ok(())
 }

@@ -16,6 +16,7 @@ pub(super) const HELP: Outline = Outline {
     common_flags: &[
         "listen",
         "statsd-listen",
+        "otlp-listen",
         "prometheus",
         "pod-metrics",
         "config",
@@ -42,7 +43,13 @@ pub(super) const HELP: Outline = Outline {
     groups: &[
         (
             "Inputs",
-            &["statsd-listen", "prometheus", "pod-metrics", "pod-expect"],
+            &[
+                "statsd-listen",
+                "otlp-listen",
+                "prometheus",
+                "pod-metrics",
+                "pod-expect",
+            ],
         ),
         (
             "Metrics endpoint",
@@ -50,7 +57,7 @@ pub(super) const HELP: Outline = Outline {
         ),
         ("JMX", &["naming", "jvm-metrics"]),
         (
-            "Limits of statsd and Graphite",
+            "Limits of pushed inputs",
             &[
                 "series-max",
                 "family-series-max",

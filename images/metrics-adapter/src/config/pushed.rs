@@ -1,5 +1,5 @@
-//! Reads inputs of the types `statsd` and `graphite`. All inputs of a type have the same mapping, because they share
-//! one registry.
+//! Reads inputs of the types `statsd`, `graphite` and `otlp`. All inputs of a type have the same mapping, because they
+//! share one registry.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use management::settings::values::Texts;
 use statsd::Dialects;
 
 use super::keys::inputs::{
-    CACHE_SIZE, GRAPHITE_TTL, GraphiteKeys, ListenKeys, READ_BUFFER, RELAY_PACKET_BYTES_MAX,
-    StatsdKeys,
+    CACHE_SIZE, GRAPHITE_TTL, GraphiteKeys, ListenKeys, OTLP_TTL, OtlpKeys, READ_BUFFER,
+    RELAY_PACKET_BYTES_MAX, StatsdKeys,
 };
 use super::{Args, is_listen, mapping, size};
-use crate::ingest::IngestConfig;
+use crate::ingest::{IngestConfig, OtlpConfig};
 
 const ALL: Dialects = Dialects {
     dogstatsd: true,
@@ -31,6 +31,10 @@ pub(super) fn ingest_defaults(args: &Args) -> IngestConfig {
         read_buffer: READ_BUFFER,
         dialects: ALL,
         graphite_ttl: GRAPHITE_TTL,
+        otlp: OtlpConfig {
+            listen: Vec::new(),
+            ttl: OTLP_TTL,
+        },
         limits: args.limits(),
         cache_size: CACHE_SIZE,
         relay_packet_bytes_max: RELAY_PACKET_BYTES_MAX,
@@ -141,7 +145,39 @@ pub(super) fn graphite(
     Ok(())
 }
 
-/// Reads the keys that both types have, and checks the addresses.
+/// Adds an input `otlp`.
+pub(super) fn otlp(plan: &mut OtlpConfig, at: &Field<'_>) -> Result<(), ConfigError> {
+    let keys: OtlpKeys = at.deserialize()?;
+    if keys.listen.0.is_empty() || !keys.listen.0.iter().all(|address| is_listen(address)) {
+        let expected = "[HOST]:PORT such as \":4317\", or a list of such addresses";
+        return Err(at.at("listen").invalid_value(expected));
+    }
+    let ttl = keys.ttl.map_or(plan.ttl, |ttl| ttl.0);
+    if ttl < Duration::from_secs(1) {
+        return Err(at.at("ttl").invalid_value("a duration of at least 1s"));
+    }
+    if !plan.listen.is_empty() && ttl != plan.ttl {
+        return Err(at.error("all inputs of type otlp must have the same ttl"));
+    }
+    plan.ttl = ttl;
+    plan.listen.extend(keys.listen.0);
+    Ok(())
+}
+
+/// Adds the addresses of `--otlp-listen` to any other inputs.
+pub(super) fn add_otlp_flags(ingest: &mut Option<IngestConfig>, args: &Args) {
+    for address in &args.otlp_listen {
+        let listen = &mut ingest
+            .get_or_insert_with(|| ingest_defaults(args))
+            .otlp
+            .listen;
+        if !listen.contains(address) || address.ends_with(":0") {
+            listen.push(address.clone());
+        }
+    }
+}
+
+/// Reads the keys that `statsd` and `graphite` have, and checks the addresses.
 fn listen_keys(at: &Field<'_>) -> Result<ListenKeys, ConfigError> {
     let keys: ListenKeys = at.deserialize()?;
     for (key, addresses) in [("udp", &keys.udp), ("tcp", &keys.tcp)] {

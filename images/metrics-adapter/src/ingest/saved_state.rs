@@ -1,4 +1,6 @@
 //! Saves and restores the pushed series. The registry is locked for a slice of them at a time, and never during I/O.
+//!
+//! The records of OTLP senders follow the series, as attachments, so that older binaries still accept the state.
 
 use std::io::{Read, Write};
 use std::path::Path;
@@ -7,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, ensure};
 use management::{Handle, SavedState};
+use otlp::SavedRecord;
 use statsd::registry::{CopyCursor, Refused, SavedSeries};
 use tracing::warn;
 
@@ -19,6 +22,10 @@ const FORMAT_VERSION: u32 = 1;
 /// Maximum number of series that are copied or restored before the reader thread gets the lock again.
 const SLICE_SERIES: usize = 512;
 
+/// The name of the lines that have records of OTLP senders.
+const SENDERS_ATTACHMENT: &str = "metrics_adapter_saved_otlp_senders";
+const RECORDS_PER_LINE: usize = 256;
+
 /// Tracks whether the file in `--save-dir` is up to date.
 #[derive(Debug, Default)]
 pub(super) struct Saving {
@@ -26,7 +33,14 @@ pub(super) struct Saving {
     marker: OnceLock<Arc<OutdatedMarker>>,
     /// True only while a start restores an outdated file.
     is_outdated: AtomicBool,
-    restores: AtomicU64,
+    /// The number of restores and of OTLP requests that have begun.
+    changes: AtomicU64,
+}
+
+impl Saving {
+    pub(super) fn note_change(&self) {
+        self.changes.fetch_add(1, Ordering::Relaxed);
+    }
 }
 
 /// Numbers of saved series that could not be restored.
@@ -61,6 +75,7 @@ impl SavedState for Ingest {
     }
 
     fn save(&self, output: &mut dyn Write) -> Result<()> {
+        let receiver = self.points.receiver.blocking_lock();
         let mut cursor = CopyCursor::default();
         loop {
             let slice = self
@@ -68,14 +83,20 @@ impl SavedState for Ingest {
                 .lock()
                 .copy(&mut cursor, SLICE_SERIES, self.now());
             if slice.is_empty() {
-                return Ok(());
+                break;
             }
             for series in slice {
-                let mut line = serde_json::to_vec(&series)?;
-                line.push(b'\n');
-                output.write_all(&line)?;
+                write_line(output, &series)?;
             }
         }
+
+        let mut records = receiver.save().peekable();
+        while self.has_otlp && records.peek().is_some() {
+            let slice = Vec::from_iter(records.by_ref().take(RECORDS_PER_LINE));
+            let text = serde_json::to_string(&slice)?;
+            write_line(output, &SavedSeries::attachment(SENDERS_ATTACHMENT, text))?;
+        }
+        Ok(())
     }
 
     fn restore(&self, _version: u32, _bytes: u64, input: &mut dyn Read) -> Result<()> {
@@ -86,7 +107,8 @@ impl SavedState for Ingest {
             series?;
         }
 
-        self.saving.restores.fetch_add(1, Ordering::Relaxed);
+        let mut receiver = self.points.receiver.blocking_lock();
+        self.saving.note_change();
         let is_outdated = self.saving.is_outdated.load(Ordering::Relaxed);
         if is_outdated {
             warn!(
@@ -100,6 +122,9 @@ impl SavedState for Ingest {
         let mut overflow_series = Vec::new();
         for series in parse_lines(&text) {
             let mut series = series?;
+            if series.attached_text(SENDERS_ATTACHMENT).is_some() {
+                continue;
+            }
             if is_outdated {
                 series.reset_cumulative();
             }
@@ -116,6 +141,15 @@ impl SavedState for Ingest {
         // Overflow series come last, so that they take no place of another series below the limits.
         slice.append(&mut overflow_series);
         self.restore_series(&slice, &mut left_out);
+
+        // Outdated baselines would count again what the last process has shown.
+        let attachments = text
+            .lines()
+            .filter(|line| !is_outdated && line.contains(SENDERS_ATTACHMENT));
+        let records = attachments
+            .flat_map(parse_line)
+            .flat_map(|line| sender_records(&line));
+        receiver.restore(records.flatten(), self.both_clocks());
 
         left_out.log();
         let Locked { core, registry, .. } = &mut self.lock();
@@ -148,7 +182,7 @@ impl Ingest {
     }
 
     pub(crate) fn revision(&self) -> Revision {
-        Revision(self.lines() + self.saving.restores.load(Ordering::Relaxed))
+        Revision(self.lines() + self.saving.changes.load(Ordering::Relaxed))
     }
 
     fn restore_series(&self, series: &[SavedSeries], left_out: &mut LeftOut) {
@@ -204,5 +238,17 @@ fn parse_lines(text: &str) -> impl Iterator<Item = Result<SavedSeries>> {
 fn parse_line(line: &str) -> Result<SavedSeries> {
     let series: SavedSeries = serde_json::from_str(line)?;
     series.check()?;
+    sender_records(&series)?;
     Ok(series)
+}
+
+fn sender_records(line: &SavedSeries) -> serde_json::Result<Vec<SavedRecord>> {
+    let text = line.attached_text(SENDERS_ATTACHMENT);
+    text.map_or(Ok(Vec::new()), serde_json::from_str)
+}
+
+fn write_line(output: &mut dyn Write, series: &SavedSeries) -> Result<()> {
+    let mut line = serde_json::to_vec(series)?;
+    line.push(b'\n');
+    Ok(output.write_all(&line)?)
 }

@@ -14,7 +14,7 @@ use statsd::Dialects;
 use statsd::mapping::Mapping;
 use statsd::registry::{Cursor, Limits, MonotonicSecs, Overflow, Registry};
 
-use super::{Counters, Ingest, IngestConfig, REASONS};
+use super::{Counters, Ingest, IngestConfig, OtlpConfig, REASONS};
 
 /// Timeout that only a failing test reaches.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -49,6 +49,7 @@ pub(super) fn samples(registry: &Registry, now: u32) -> Vec<String> {
 
 pub(super) fn config() -> IngestConfig {
     IngestConfig {
+        otlp: OtlpConfig::default(),
         udp: Vec::new(),
         tcp: Vec::new(),
         unixgram: None,

@@ -195,7 +195,7 @@ fn series(counters: &ingest::Counters, registry: &registry::Counters, all: &mut 
     all.gauges(
         "metrics_adapter_series",
         &["kind"],
-        "Statsd and Graphite series in memory",
+        "Pushed series in memory",
         series_by_kind(registry.series),
     );
     all.gauge(

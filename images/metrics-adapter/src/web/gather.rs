@@ -68,7 +68,8 @@ pub(super) fn reserve_memory(app: &AppState) {
         .as_ref()
         .map_or(0, |it| it.registry().lock().counters().bytes);
     // Pushed series are in the registry and in the response.
-    BUDGET.set_pushed_bytes(2 * size(pushed));
+    let senders = app.ingest.as_ref().map_or(0, |it| it.sender_bytes());
+    BUDGET.set_pushed_bytes(2 * size(pushed) + senders);
 }
 
 /// Says which inputs are on this page, and which sidecars respond.

@@ -40,7 +40,7 @@ fn an_error_in_a_file_is_reported_with_line_and_key() {
         ("inputs: 7", &["own.yml:1", "inputs", "found `7`", "a list"]),
         (
             "inputs:\n- udp: :1",
-            &["own.yml:2", "inputs[0].type", "statsd, graphite, jmx"],
+            &["own.yml:2", "inputs[0].type", "statsd, graphite, otlp, jmx"],
         ),
         (
             "inputs:\n- type: snmp",

@@ -22,6 +22,7 @@ mod memory;
 mod networks;
 mod offered;
 mod openmetrics;
+mod otlp;
 mod pause;
 mod probe;
 mod prometheus;

@@ -109,11 +109,18 @@ impl NativeHistogram {
                 while self.positive.len() + self.negative.len() > buckets_max
                     && self.schema > SCHEMA_MIN
                 {
-                    self.schema -= 1;
-                    halve(&mut self.positive);
-                    halve(&mut self.negative);
+                    self.limit_schema(self.schema - 1);
                 }
             }
+        }
+    }
+
+    /// Halves the resolution until it is no finer than `schema`.
+    pub fn limit_schema(&mut self, schema: i32) {
+        while self.schema > schema.max(SCHEMA_MIN) {
+            self.schema -= 1;
+            halve(&mut self.positive);
+            halve(&mut self.negative);
         }
     }
 

@@ -30,6 +30,7 @@ mod intern;
 mod page;
 mod quantiles;
 mod render;
+mod reported;
 mod saved;
 mod saved_format;
 mod spec;
@@ -215,11 +216,7 @@ impl Registry {
     /// and weights that are not above zero, are ignored. Returns false if the series has expired.
     #[inline]
     pub fn observe(&mut self, id: SeriesId, value: f64, weight: f64, now: MonotonicSecs) -> bool {
-        let growth = if self.full {
-            Growth::Denied
-        } else {
-            Growth::Allowed
-        };
+        let growth = self.growth();
         let Some(slot) = self.touch(id, now) else {
             return false;
         };
@@ -283,6 +280,15 @@ impl Registry {
             + self.slots.capacity() * (size_of::<Slot>() + SLOT_OVERHEAD)
             + self.label_bytes
             + self.due.len() * DUE_BYTES
+    }
+
+    #[inline]
+    fn growth(&self) -> Growth {
+        if self.full {
+            Growth::Denied
+        } else {
+            Growth::Allowed
+        }
     }
 
     /// Whether so many bytes more are allowed, when it may be `beyond` the limit.

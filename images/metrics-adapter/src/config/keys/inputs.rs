@@ -18,6 +18,8 @@ pub(crate) const CACHE_SIZE: usize = 65_536;
 /// Default receive buffer. The kernel's default holds a few hundred datagrams, but a burst has thousands.
 pub(crate) const READ_BUFFER: usize = 4 << 20;
 pub(crate) const GRAPHITE_TTL: Duration = Duration::from_secs(300);
+/// Five times the default export interval of the SDKs.
+pub(crate) const OTLP_TTL: Duration = Duration::from_secs(300);
 pub(crate) const RELAY_PACKET_BYTES_MAX: usize = 1400;
 
 #[derive(Deserialize, JsonSchema)]
@@ -36,6 +38,7 @@ pub(crate) struct ModuleKeys {
 pub(crate) enum Source {
     Statsd,
     Graphite,
+    Otlp,
     Pulled(PulledSource),
 }
 
@@ -93,6 +96,15 @@ pub(crate) struct StatsdKeys {
 pub(crate) struct GraphiteKeys {
     /// Idle time after which a Graphite series expires.
     #[schemars(extend("default" = Time(GRAPHITE_TTL)))]
+    pub(crate) ttl: Option<Time>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct OtlpKeys {
+    /// Listen address for gRPC and HTTP, such as `":4317"`, or a list.
+    pub(crate) listen: Texts,
+    /// Idle time after which a sender expires. It must exceed the export interval.
+    #[schemars(extend("default" = Time(OTLP_TTL)))]
     pub(crate) ttl: Option<Time>,
 }
 
@@ -217,13 +229,14 @@ words!(
     [
         ("statsd", Source::Statsd),
         ("graphite", Source::Graphite),
+        ("otlp", Source::Otlp),
         ("jmx", Source::Pulled(PulledSource::Jmx)),
         ("attach", Source::Pulled(PulledSource::Attach)),
         ("jolokia", Source::Pulled(PulledSource::Jolokia)),
         ("json", Source::Pulled(PulledSource::Json)),
         ("prometheus", Source::Pulled(PulledSource::Prometheus)),
     ],
-    "prometheus, statsd, graphite, jmx, attach, jolokia or json"
+    "prometheus, statsd, graphite, otlp, jmx, attach, jolokia or json"
 );
 words!(
     pub(crate) ModuleType(PulledSource),
@@ -269,6 +282,7 @@ fn any_input(generator: &mut SchemaGenerator) -> Schema {
     json_schema!({"anyOf": [
         pushed(generator, "statsd").and::<StatsdKeys>().schema(),
         pushed(generator, "graphite").and::<GraphiteKeys>().schema(),
+        Union::of::<InputKeys>(generator).when("type", &["otlp"]).and::<OtlpKeys>().schema(),
         jmx(pulled(generator, "jmx")).and::<TargetKeys>().and::<ReplicaKeys>().schema(),
         pulled(generator, "attach").and::<RulesKeys>().and::<AttachKeys>().schema(),
         http(pulled(generator, "jolokia")).and::<UrlKeys>().and::<ReplicaKeys>().and::<RulesKeys>().schema(),

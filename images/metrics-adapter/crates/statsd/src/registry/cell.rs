@@ -21,8 +21,18 @@ pub(super) enum Cell {
     /// A gauge whose labels were dropped; it belongs to a family of gauges.
     GaugeSum(Box<GaugeSum>),
     Summary(Box<Summary>),
+    /// It belongs to a family of summaries.
+    ReportedSummary(Box<ReportedSummary>),
     Histogram(Box<Histogram>),
     Set(Box<Cardinality>),
+}
+
+/// A summary whose quantiles a sender has computed.
+#[derive(Debug)]
+pub(super) struct ReportedSummary {
+    pub(super) quantiles: Box<[(f64, f64)]>,
+    pub(super) sum: f64,
+    pub(super) count: f64,
 }
 
 /// Kind of a family's cells.
@@ -96,6 +106,7 @@ impl Cell {
         match self {
             Self::Free | Self::Counter(_) | Self::Gauge(_) => 0,
             Self::GaugeSum(sum) => sum.bytes(),
+            Self::ReportedSummary(it) => size_of::<ReportedSummary>() + size_of_val(&*it.quantiles),
             Self::Summary(summary) => size_of::<Summary>() + summary.bytes(),
             Self::Histogram(histogram) => size_of::<Histogram>() + histogram.bytes(),
             Self::Set(set) => size_of::<Cardinality>() + set.bytes(),
@@ -105,7 +116,11 @@ impl Cell {
     /// Heap bytes that are reserved for this cell, and available even at the memory limit.
     pub(super) fn reserved(&self) -> usize {
         match self {
-            Self::Free | Self::Counter(_) | Self::Gauge(_) | Self::GaugeSum(_) => 0,
+            Self::Free
+            | Self::Counter(_)
+            | Self::Gauge(_)
+            | Self::GaugeSum(_)
+            | Self::ReportedSummary(_) => 0,
             Self::Summary(summary) => size_of::<Summary>() + summary.reserved(),
             Self::Histogram(histogram) => size_of::<Histogram>() + histogram.reserved(),
             Self::Set(_) => size_of::<Cardinality>() + cardinality::BYTES_MAX,
@@ -128,6 +143,7 @@ impl Cell {
             Self::Free | Self::Counter(_) | Self::Gauge(_) => 1,
             Self::GaugeSum(sum) => 1 + sum.len() / 8,
             Self::Summary(_) => 30,
+            Self::ReportedSummary(summary) => 2 + summary.quantiles.len(),
             Self::Histogram(histogram) => 2 + histogram.counts().len() / 2,
             Self::Set(_) => 10,
         }

@@ -77,6 +77,33 @@ impl Histogram {
         (native.bytes(), native.schema()) != before
     }
 
+    pub(super) fn add_counts(&mut self, counts: &[u64], sum: f64) {
+        for (bucket, count) in self.counts.iter_mut().zip(counts) {
+            *bucket = saturating_add(*bucket, *count as f64);
+        }
+        self.sum = saturating_add(self.sum, sum);
+    }
+
+    /// Adds values with their counts, which are only as precise as `schema`. Returns the same as [`Self::observe`].
+    pub(super) fn add_native(
+        &mut self,
+        schema: i32,
+        buckets: impl Iterator<Item = (f64, f64)>,
+        sum: f64,
+        growth: Growth,
+    ) -> bool {
+        if let Some(native) = &mut self.native {
+            native.limit_schema(schema);
+        }
+        let exact_sum = saturating_add(self.sum, sum);
+        let mut has_changed_size = false;
+        for (value, count) in buckets {
+            has_changed_size |= self.observe(value, count, growth);
+        }
+        self.sum = exact_sum;
+        has_changed_size
+    }
+
     /// Replaces all observations. `counts` has a number for each bucket.
     pub(super) fn set_values(&mut self, counts: &[f64], sum: f64, native: Option<NativeHistogram>) {
         for (bucket, count) in self.counts.iter_mut().zip(counts) {

@@ -138,6 +138,14 @@ fn write_series(
             };
             page.sample_since(labels, &value, created);
         }
+        Cell::ReportedSummary(summary) => {
+            let value = Value::Summary {
+                quantiles: &summary.quantiles,
+                sum: summary.sum,
+                count: summary.count,
+            };
+            page.sample(labels, &value);
+        }
         Cell::Histogram(histogram) => {
             let value = Value::Histogram {
                 bounds: histogram.bounds(),

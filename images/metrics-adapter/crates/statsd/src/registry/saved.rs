@@ -1,5 +1,6 @@
 //! Copies series out of a registry and puts them back, so that they survive a restart.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use exposition::NativeHistogram;
@@ -239,6 +240,25 @@ impl SavedSeries {
         })
     }
 
+    /// A line that carries a text instead of a series. A binary that does not know `name` restores a gauge, which
+    /// expires at once.
+    #[must_use]
+    pub fn attachment(name: &str, text: String) -> Self {
+        Self {
+            name: name.to_owned(),
+            help: text,
+            labels: BTreeMap::new(),
+            expires_in_seconds: 1,
+            value: Value::Gauge(Number(0.0)),
+        }
+    }
+
+    /// The text of an [attachment](Self::attachment) with this name.
+    #[must_use]
+    pub fn attached_text(&self, name: &str) -> Option<&str> {
+        (self.name == name).then_some(&self.help)
+    }
+
     /// Whether this is the series `overflow="true"` of its metric. Such series do not count against the limits if they
     /// are restored after all others.
     #[must_use]
@@ -343,6 +363,14 @@ impl Value {
                 max_age: summary.options.max_age,
                 age_buckets: summary.options.age_buckets,
                 buf_cap: summary.options.buf_cap,
+            },
+            Cell::ReportedSummary(summary) => Self::Summary {
+                sum: Number(summary.sum),
+                count: Number(summary.count),
+                quantiles: Vec::new(),
+                max_age: Duration::ZERO,
+                age_buckets: 1,
+                buf_cap: 1,
             },
             Cell::Histogram(histogram) => Self::Histogram {
                 sum: Number(histogram.sum()),
