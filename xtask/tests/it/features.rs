@@ -36,7 +36,7 @@ fn dependencies(arguments: &[&str]) -> Dependencies {
 
 #[test]
 fn no_dependency_is_built_twice() {
-    const LIST: &str = "crates/workspace-hack/Cargo.toml";
+    const LIST: &str = "tests/workspace-hack/Cargo.toml";
     let with_list: Vec<String> = files()
         .into_iter()
         .filter(|path| path.ends_with("/Cargo.toml"))

@@ -3,7 +3,7 @@
 use crate::{files, images, read};
 
 /// Cores of the images: they make decisions, and get time and random numbers as arguments.
-const PURE: [&str; 24] = [
+const PURE: [&str; 25] = [
     "images/ambassador-proxy/crates/cache-pools/src",
     "images/ambassador-proxy/crates/cache-protocol/src",
     "images/workqueue-worker/crates/command-quoting/src",
@@ -28,6 +28,7 @@ const PURE: [&str; 24] = [
     "images/leader-elector/src/campaign/machine",
     "images/leader-elector/src/leader_label/plan",
     "images/metrics-adapter/crates/jmx-rules/src",
+    "images/metrics-adapter/crates/otlp/src",
 ];
 
 /// Names that a core must not use: runtimes, clocks and sources of random numbers.
@@ -71,7 +72,7 @@ fn nothing_depends_on_an_image() {
         let own = path
             .strip_prefix("images/")
             .and_then(|rest| rest.split('/').next());
-        if own.is_none() && !path.starts_with("crates/") {
+        if own.is_none() && !path.starts_with("crates/") && !path.starts_with("tests/testing/") {
             continue;
         }
         for image in images.iter().filter(|image| Some(image.as_str()) != own) {
@@ -83,6 +84,30 @@ fn nothing_depends_on_an_image() {
                 !read(path).lines().any(depends),
                 "{path} depends on {image}"
             );
+        }
+    }
+}
+
+#[test]
+fn every_crate_has_a_description() {
+    for path in files().iter().filter(|path| path.ends_with("/Cargo.toml")) {
+        assert!(read(path).contains("\ndescription = \""), "{path}");
+    }
+}
+
+#[test]
+fn every_shared_crate_is_part_of_an_image() {
+    let arguments = "tree --offline --edges=normal,build --prefix=none --format={p}";
+    let mut tree = testing::needs::command(env!("CARGO"));
+    tree.current_dir(crate::root())
+        .args(arguments.split(' '))
+        .args(images().iter().map(|image| format!("--package={image}")));
+    let shipped = String::from_utf8(tree.output().unwrap().stdout).unwrap();
+
+    for path in files().iter().filter(|path| path.starts_with("crates/")) {
+        if let Some(dir) = path.strip_suffix("/Cargo.toml") {
+            let is_shipped = shipped.contains(&format!("/{dir})"));
+            assert!(is_shipped, "no image uses {dir}; move it to tests/");
         }
     }
 }

@@ -60,7 +60,8 @@ fn the_architecture_names_only_files_that_exist() {
     let text = read("docs/contributing/architecture.md");
     let code_spans = text.split('`').skip(1).step_by(2);
     let is_path = |span: &&str| {
-        let is_from_root = ["crates/", "images/", "xtask/"].map(|top| span.starts_with(top));
+        let is_from_root =
+            ["crates/", "images/", "tests/", "xtask/"].map(|top| span.starts_with(top));
         is_from_root.contains(&true) && !span.contains("IMAGE")
     };
 

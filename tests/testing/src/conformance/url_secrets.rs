@@ -99,7 +99,7 @@ pub fn secrets_in_urls_are_not_shown(subject: &Subject) {
 fn cases(subject: &Subject) -> Vec<Case> {
     let image = subject.program.file_name().unwrap().display();
     let common = fs::read_to_string(format!(
-        "{ROOT}/crates/testing/src/conformance/url_secrets/common.txt"
+        "{ROOT}/tests/testing/src/conformance/url_secrets/common.txt"
     ));
     let own = fs::read_to_string(format!("{ROOT}/images/{image}/tests/url-settings.txt"));
     let all = format!("{}\n{}", common.unwrap(), own.unwrap_or_default());
