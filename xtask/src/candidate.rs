@@ -11,12 +11,12 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::checksum::sha256;
 use crate::commit::Commit;
 use crate::dist::contents::Contents;
 use crate::dist::{self, Output};
 use crate::process::all_images;
-use crate::release::sha256;
-use crate::release::target::Target;
+use crate::target::Target;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -53,7 +53,7 @@ pub(crate) fn provide(
         println!("{}: already built from this commit", output.dir.display());
         return Ok(BTreeSet::new());
     }
-    if let Some(reason) = output.target.missing() {
+    if let Some(reason) = dist::missing_tools(&output.target) {
         bail!("cannot build for {}: {reason}", output.target.arch);
     }
 

@@ -12,6 +12,7 @@ mod libraries;
 mod licences;
 mod materials;
 mod output;
+mod toolchain;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,13 +26,13 @@ use object::read::elf::{FileHeader as _, ProgramHeader as _};
 use self::contents::Contents;
 use self::crates::{Build, Crate};
 use self::libraries::Libraries;
-pub(crate) use self::libraries::outdated_glibc;
 pub(crate) use self::output::Output;
+pub(crate) use self::toolchain::missing_tools;
 use crate::process::{
     all_images, cargo, cargo_home, chosen_images, command, output_of, revision, run as run_command,
     run_quietly,
 };
-use crate::release::target::Target;
+use crate::target::Target;
 
 /// Variable that gives the binaries the commit of the build.
 pub(crate) const COMMIT: &str = "BUILD_GIT_COMMIT";

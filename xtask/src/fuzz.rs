@@ -13,8 +13,8 @@ use nix::sys::time::TimeValLike;
 use serde::Deserialize;
 
 use crate::process::{cargo, output_of, run as run_command, shown};
-use crate::release::target::Target;
 use crate::steps::Steps;
+use crate::target::Target;
 
 /// The end of the name of each package with fuzz targets.
 const PACKAGE_SUFFIX: &str = "-fuzz";

@@ -8,8 +8,8 @@ use clap::ValueEnum;
 use crate::dist::Output;
 use crate::nextest::Nextest;
 use crate::process::{Selection, chosen_images};
-use crate::release::target::Target;
 use crate::steps::Steps;
+use crate::target::Target;
 use crate::test::ALL_TARGETS;
 use crate::{candidate, dist, end_to_end, images, setup, virtual_machine};
 

@@ -9,7 +9,7 @@ use e2e::docker;
 use crate::dist::Output;
 use crate::dist::contents::Contents;
 use crate::process::{chosen_images, command, revision, run_quietly};
-use crate::release::target::Target;
+use crate::target::Target;
 use crate::{candidate, dist, stand_ins};
 
 #[derive(clap::Args)]

@@ -9,6 +9,7 @@
 )]
 
 mod candidate;
+mod checksum;
 mod ci;
 mod commit;
 mod compat;
@@ -37,6 +38,7 @@ mod site;
 mod soak;
 mod stand_ins;
 mod steps;
+mod target;
 mod test;
 mod virtual_machine;
 

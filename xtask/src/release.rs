@@ -15,7 +15,6 @@ mod notes;
 mod publish;
 pub(crate) mod recipes;
 mod rust_image;
-pub(crate) mod target;
 mod trial;
 
 use std::fs;
@@ -24,14 +23,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use flate2::{Compression, GzBuilder};
-use sha2::{Digest, Sha256};
 
 use self::publish::Destination;
-use self::target::Target;
+use crate::checksum::sha256;
 use crate::dist::Output;
 use crate::dist::contents::{self, Contents};
 use crate::process::{chosen_images, command, commit_time};
 use crate::steps::Steps;
+use crate::target::{self, Target};
 use crate::{candidate, dist, images, release_check};
 
 /// All images have the version of the workspace.
@@ -157,7 +156,7 @@ fn available_targets(images: &[String], profile: &str) -> Result<Vec<Target>> {
     for target in target::ALL {
         let output = Output::of_release(target, profile);
         let needs_build = !candidate::unbuilt(&output, images, profile).is_empty();
-        match target.missing() {
+        match dist::missing_tools(&target) {
             Some(reason) if needs_build => println!("skipping {}: {reason}", target.arch),
             _ => targets.push(target),
         }
@@ -370,10 +369,4 @@ fn append(
     header.set_mtime(modified);
     archive.append_data(&mut header, name, content)?;
     Ok(())
-}
-
-/// The SHA-256 of some bytes, in hexadecimal.
-pub(crate) fn sha256(bytes: &[u8]) -> String {
-    let digest = Sha256::digest(bytes);
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use super::{patches, selection};
 use crate::nextest::Nextest;
 use crate::process::{cargo, command, run as run_command};
-use crate::release::target::Target;
+use crate::target::Target;
 
 /// Names the released tests that are repeated after a failure.
 const NEXTEST_CONFIG: &str = "xtask/src/compat/nextest.toml";

@@ -16,7 +16,7 @@ use super::crates::Crate;
 use super::libraries::Libraries;
 use super::licences::Licences;
 use super::{Output, authorities, materials};
-use crate::release::target::Target;
+use crate::target::Target;
 
 /// Name of the file with the licences of the libraries in a binary.
 pub(crate) const LICENCES: &str = "THIRD-PARTY-LICENSES.txt";

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
 use crate::process::cargo;
-use crate::release::target::Target;
+use crate::target::Target;
 
 /// Name and version of a crate.
 pub(super) type Id = (String, String);

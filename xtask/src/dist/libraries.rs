@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 
 use crate::process::{output_of, succeeds};
-use crate::release::target::Target;
+use crate::target::Target;
 
 /// The libraries that this machine links into the binaries for a target.
 pub(super) struct Libraries {
@@ -87,7 +87,7 @@ impl DebianPackage {
 }
 
 /// Says so if the glibc for a target is older than that of this machine, and how to get its security updates.
-pub(crate) fn outdated_glibc(target: &Target) -> Option<String> {
+pub(super) fn outdated_glibc(target: &Target) -> Option<String> {
     let linked = DebianPackage::of_glibc(target)?;
     let own = DebianPackage::of_glibc(&Target::of_this_machine().ok()?)?;
     let comparison = [

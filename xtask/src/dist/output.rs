@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::DIST;
-use crate::release::target::Target;
+use crate::target::Target;
 
 /// A directory with the binaries of one architecture, and with the files of their images in `images/`.
 pub(crate) struct Output {

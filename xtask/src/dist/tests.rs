@@ -8,7 +8,7 @@ use super::libraries::{Libraries, source_version};
 use super::licences::Licences;
 use super::{auditable, is_static, materials};
 use crate::process::all_images;
-use crate::release::target::Target;
+use crate::target::Target;
 
 /// An ELF header and program headers of the given kinds.
 fn elf(kinds: &[u32]) -> Vec<u8> {

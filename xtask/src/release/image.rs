@@ -10,8 +10,9 @@ use anyhow::{Context, Result};
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 
-use super::target::Target;
-use super::{append, sha256};
+use super::append;
+use crate::checksum::sha256;
+use crate::target::Target;
 
 /// Members of an image's configuration that are needed to run it.
 const NEEDED_MEMBERS: [&str; 3] = ["config", "os", "rootfs"];

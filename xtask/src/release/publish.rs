@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use flate2::read::GzDecoder;
 
-use super::target::Target;
 use super::{NOTES, Release, TemporaryName, VERSION, image, read};
 use crate::process::{command, run as run_command, run_quietly};
+use crate::target::Target;
 
 /// Where images are pushed.
 pub(super) struct Destination<'a> {

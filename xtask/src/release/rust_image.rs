@@ -10,9 +10,10 @@ use anyhow::{Context, Result};
 use e2e::docker::has_image;
 use e2e::main_containers::SUITE;
 
-use super::target::Target;
-use super::{read, sha256};
+use super::read;
+use crate::checksum::sha256;
 use crate::process::{cargo_home, output_of};
+use crate::target::Target;
 use crate::{setup, stand_ins};
 
 /// Where the stand-in has the toolchain.

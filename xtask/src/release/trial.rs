@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 
-use super::target::{self, Target};
 use super::{TemporaryName, rust_image};
 use crate::dist::Output;
 use crate::process::run as run_command;
 use crate::steps::Steps;
-use crate::{end_to_end, images, setup};
+use crate::target::{self, Target};
+use crate::{dist, end_to_end, images, setup};
 
 /// The image that is compiled by its Dockerfile. All Dockerfiles compile alike, and this binary is the smallest.
 const COMPILED_IMAGE: &str = "container-init";
@@ -34,7 +34,11 @@ pub(super) fn run(steps: &mut Steps, profile: &str, built: &[Target]) -> Option<
                 ("RELEASE_OTHER_BINARIES", binaries.display().to_string()),
             ]);
         } else {
-            let reason = format!("{}: {}", target.arch, target.missing().unwrap_or_default());
+            let reason = format!(
+                "{}: {}",
+                target.arch,
+                dist::missing_tools(&target).unwrap_or_default()
+            );
             nextest.variables.push(("RELEASE_LEFT_OUT", reason));
         }
     }

@@ -7,7 +7,7 @@ use clap::ValueEnum;
 
 use crate::gate::Part;
 use crate::process::cargo;
-use crate::release::target::{self, Target};
+use crate::target::{self, Target};
 use crate::{ci, dist};
 
 const COMPAT_SHARDS: u32 = 2;

@@ -10,7 +10,7 @@ use super::record::{Digests, Pass, Record};
 use crate::candidate::{self, Digest};
 use crate::commit::Commit;
 use crate::dist::Output;
-use crate::release::target::{self, Target};
+use crate::target::{self, Target};
 
 pub(super) struct Progress {
     root: PathBuf,

@@ -8,7 +8,7 @@ use anyhow::Result;
 use super::plan::{Role, Step};
 use super::progress::Progress;
 use crate::process::{run as run_command, shown};
-use crate::release::target;
+use crate::target;
 
 pub(super) struct Runner<'p> {
     plan: &'p [Step],

@@ -9,7 +9,7 @@ use testing::python::checked;
 
 use super::plan::{Role, Step};
 use super::*;
-use crate::release::target::{ALL, Target};
+use crate::target::{ALL, Target};
 
 /// Variable that makes a copy of a test run a check. It has the names of the selected steps.
 const SELECTED: &str = "RELEASE_CHECK_STEPS";

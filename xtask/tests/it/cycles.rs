@@ -15,11 +15,12 @@ type Graph = BTreeMap<String, BTreeSet<String>>;
 #[test]
 fn no_crate_has_a_cycle_of_sibling_modules() {
     let files = files();
-    let roots = files.iter().filter_map(|path| path.strip_suffix("lib.rs"));
+    let manifests = files.iter();
+    let crates = manifests.filter_map(|path| path.strip_suffix("/Cargo.toml"));
 
     let mut found = Vec::new();
-    for root in roots.filter(|root| root.ends_with("/src/")) {
-        for cycle in cycles(&sources(&files, root)) {
+    for root in crates.map(|dir| format!("{dir}/src/")) {
+        for cycle in cycles(&sources(&files, &root)) {
             found.push(format!("{root}: {cycle}"));
         }
     }
@@ -45,6 +46,12 @@ fn a_cycle_that_is_planted_in_a_real_crate_is_found() {
             "disk/hole.rs",
             "use super::local::Local;",
             "disk::hole",
+        ),
+        (
+            "xtask/src/",
+            "candidate.rs",
+            "use crate::release::Args;",
+            "candidate",
         ),
     ] {
         let mut sources = sources(&files, root);

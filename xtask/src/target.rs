@@ -4,8 +4,6 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
-use crate::process::{command, succeeds};
-
 /// A CPU architecture.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
@@ -63,25 +61,5 @@ impl Target {
     pub(crate) fn multiarch_dir(&self) -> Option<PathBuf> {
         let dir = PathBuf::from(format!("/usr/lib/{}-linux-gnu", self.arch));
         (!self.is_this_machine() && dir.join("libc.a").exists()).then_some(dir)
-    }
-
-    /// Why this machine cannot build for the target, and how to fix that. `None` if it can.
-    pub(crate) fn missing(&self) -> Option<String> {
-        let triple = self.triple();
-        let output = command("rustc", &["--print", "target-libdir", "--target", &triple]).output();
-        let dir = output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
-        if !dir.is_ok_and(|dir| PathBuf::from(dir).is_dir()) {
-            return Some(format!(
-                "Rust's standard library for it is missing; `rustup target add {triple}` installs it"
-            ));
-        }
-        let compiler = self.cross_compiler().unwrap_or_else(|| "cc".to_owned());
-        if !succeeds(&compiler, &["--version"]) {
-            let package = format!("gcc-{}-linux-gnu", self.arch.replace('_', "-"));
-            return Some(format!(
-                "{compiler} is missing; on Debian, `apt-get install {package}` installs it"
-            ));
-        }
-        crate::dist::outdated_glibc(self)
     }
 }
