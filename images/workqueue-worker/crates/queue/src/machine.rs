@@ -437,6 +437,9 @@ impl Queue {
             .cloned()
             .collect();
 
+        if *self.layout.history.deps() != digests {
+            self.cache.forget_steps();
+        }
         self.layout.set_deps(digests);
         for mut item in affected {
             MIXED_VERSION.clone_into(&mut item.made_by);

@@ -3,7 +3,7 @@
 //! The item of a `reduce` lists all its inputs, and a call sends these inputs in many requests. If each request read that
 //! item, a rerun would take quadratic time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use serde_json::value::RawValue;
@@ -12,6 +12,7 @@ use super::inheritance::Inheritance;
 use crate::id::{self, ItemId, SubmissionName};
 use crate::item::Item;
 use crate::machine::Transaction;
+use crate::machine::collecting::group::GroupId;
 use crate::machine::collecting::parts::PartCache;
 use crate::machine::store::key;
 
@@ -25,6 +26,8 @@ pub(crate) struct ReduceCache {
     briefs: BTreeMap<ItemId, Item>,
     /// The name of an open submission, and the parts and results that it takes over from earlier ones.
     parts: Option<(SubmissionName, PartCache, Inheritance)>,
+    /// Keys of the groups whose intermediate steps have all run with the current command of their stage.
+    with_current_steps: BTreeSet<Vec<u8>>,
 }
 
 // === impl ReduceCache ===
@@ -36,6 +39,11 @@ impl ReduceCache {
 
     pub(crate) fn forget_item(&mut self, id: &ItemId) {
         self.briefs.remove(id);
+    }
+
+    /// Must be called when the `deps` of a stage change. A new pipeline gets a new cache.
+    pub(crate) fn forget_steps(&mut self) {
+        self.with_current_steps.clear();
     }
 
     pub(crate) fn take_parts(&mut self, call: &SubmissionName) -> (PartCache, Inheritance) {
@@ -74,6 +82,33 @@ pub(super) fn brief_results_of_submission(
         results.extend(transaction.view().family_of(&id, result)?);
     }
     Ok(results)
+}
+
+/// For each `reduce` of a submission: the first intermediate step that an earlier command has made, if there is one.
+/// The result of the `reduce` depends on that step, whichever command makes the result itself.
+pub(super) fn outdated_steps(
+    transaction: &mut Transaction<'_>,
+    run: &SubmissionName,
+) -> Result<Vec<Item>> {
+    let layout = transaction.layout;
+    let mut steps = Vec::new();
+    'groups: for id in GroupId::of_submission(layout, run) {
+        if transaction.cache.with_current_steps.contains(&id.key) {
+            continue;
+        }
+        let rounds = id.load(transaction.records)?.rounds;
+        for round in 1..=rounds {
+            let step = transaction.view().item(&id.round_id(layout, round))?;
+            if let Some(step) = step.filter(|step| layout.is_outdated(step)) {
+                steps.push(step);
+                continue 'groups;
+            }
+        }
+        if rounds > 0 {
+            transaction.cache.with_current_steps.insert(id.key);
+        }
+    }
+    Ok(steps)
 }
 
 fn brief_item(transaction: &mut Transaction<'_>, id: &ItemId) -> Result<Option<Item>> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
-use super::cache::brief_results_of_submission;
+use super::cache::{brief_results_of_submission, outdated_steps};
 use super::superseded::is_superseded;
 use crate::id::{self, ItemId, SubmissionName};
 use crate::item::{Content, Item, State};
@@ -41,9 +41,10 @@ pub(crate) fn known(transaction: &mut Transaction<'_>, ids: &[ItemId]) -> Result
             continue;
         };
         if !submission_results.contains_key(&item.run) {
-            let items = brief_results_of_submission(transaction, &item.run)?;
+            let mut items = brief_results_of_submission(transaction, &item.run)?;
             let mut missing = layout.rewired_stages(&items);
             missing.extend(expired_reduces(transaction, &item.run, &items)?);
+            items.extend(outdated_steps(transaction, &item.run)?);
             let results = progress_of(transaction.view(), &items, &missing)?;
             submission_results.insert(item.run.clone(), results);
         }

@@ -74,6 +74,32 @@ fn intermediate_steps_of_a_reduce_are_not_reused_for_other_content() {
 }
 
 #[test]
+fn an_edit_between_the_steps_of_a_reduce_outdates_its_result() {
+    let edits = [
+        "write total 1",
+        "pipeline ocr; total needs=ocr reduce=wait fan=2 run=sum",
+    ];
+    for edit in edits {
+        for history in [
+            "work 6\nsubmit a,b,c,d,e\nEDIT",
+            "work 6\nEDIT\nwork",
+            "work 5\nclaim\nEDIT\nreport\nwork",
+            "work 5\nclaim\nEDIT\nsubmit a,b,c,d,e\nreport",
+        ] {
+            Player::start(&format!(
+                "pipeline ocr; total needs=ocr reduce=wait fan=2 run=sum deps
+                 write total 2
+                 submit a,b,c,d,e
+                 {}
+                 submit a,b,c,d,e
+                 check",
+                history.replace("EDIT", edit)
+            ));
+        }
+    }
+}
+
+#[test]
 fn the_queue_remembers_the_content_after_a_restart() {
     let mut player = finished_project();
     // The return to an earlier content adds no version, and must be stored all the same.
