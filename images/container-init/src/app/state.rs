@@ -1,8 +1,12 @@
 //! Saves and restores the state of the program through the hooks `--save`, `--save-after-exit` and `--restore`.
 //!
-//! The management interface stores the state, and calls the hooks through [`SavedState`]. A start calls [`restoring`],
-//! and a stop [`saving`]. Both record their steps in [`progress`], so that no save replaces a good state by that of a
-//! program which has never had it.
+//! The *state* is what the user's save hook prints, such as a dump of Redis. The management interface owns its file in
+//! `--save-dir`, and calls the hooks through [`SavedState`]. [`restoring`] passes the state to a program that starts,
+//! and [`saving`] takes it from a program that stops.
+//!
+//! The danger is a save from a program that has not loaded the state yet, because its empty dump would replace the
+//! good one. So both modules record their steps in [`progress`]. In sidecar mode, [`Marks`] also keep them as files,
+//! which outlive a restart of the sidecar.
 
 mod failure;
 mod kept;
@@ -28,13 +32,16 @@ use failure::SaveFailure;
 use progress::{Holding, Origin, Progress};
 use refusal::Refusals;
 
-/// The state of the program.
+/// The hooks for the state of the program, and what they have done so far.
 pub(super) struct State {
     context: Arc<Context>,
     /// Never held while a hook runs.
     progress: Mutex<Progress>,
+    /// Why the last save has failed, also in an earlier container.
     failure: SaveFailure,
+    /// Reads that reason from `--save-dir` only once.
     failure_loaded: Once,
+    /// The restores that have failed since the last successful one.
     refusals: Mutex<Refusals>,
 }
 
@@ -76,7 +83,7 @@ impl State {
         }
     }
 
-    /// Notes that the saved state has nothing that the program lacks.
+    /// Notes that the program's data is at least as new as the saved state, so that no later sidecar restores it.
     fn set_continued(&self, marks: &Marks) {
         self.progress.lock().origin = Origin::Continued;
         if self.context.args.restore.is_some() {

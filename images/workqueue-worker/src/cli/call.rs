@@ -1,4 +1,11 @@
 //! Takes the steps that [`decide`] chooses for a call of `submit`, its watcher or `make`.
+//!
+//! A *call* is one use of such a front end, from its list of inputs to its exit code. This file has no rules of its own.
+//! It sends the request that each [`Step`] names, and notes the response in the call's [`Facts`]:
+//!
+//! 1. [`Submitter::queue_setup`] and [`Submitter::new_call`] describe the queue and what the user has asked for.
+//! 2. [`Submitter::advance`] takes steps until all work is in the queue, and returns a [`Pause`].
+//! 3. A front end that waits calls [`Submitter::wait_and_conclude`], and prints the result with [`Submitter::report`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf, absolute};
@@ -28,14 +35,17 @@ use crate::rerun::obsolete::{Examined, Obsolete};
 pub(super) struct CallState {
     pub(super) call: Call,
     facts: Facts,
+    /// What the step [`Step::Restart`] has run again.
     pub(super) restarted: Restarted,
     /// For the position of each input that a watcher has submitted before: the id that the input had then.
     pub(super) previous_ids: BTreeMap<usize, ItemId>,
 }
 
-/// The steps that each front end takes in its own way.
+/// Why [`Submitter::advance`] has returned. Each front end waits and finishes in its own way.
 pub(super) enum Pause {
+    /// The queue has all work of the call, and these items are unfinished.
     Wait(AwaitedItems),
+    /// The call has nothing to wait for.
     Finish(Conclusion),
 }
 
@@ -47,7 +57,8 @@ impl CallState {
         self.facts.before.as_deref().unwrap_or_default()
     }
 
-    /// Frees the memory of that list, which has an entry for each input. Only for a call that is waiting.
+    /// Frees the list of [`Self::known_before`], which has an entry for each input. [`decide`] does not read that list
+    /// once the call is waiting.
     pub(super) fn forget_known_before(&mut self) {
         self.facts.before = None;
     }
@@ -82,6 +93,7 @@ impl Submitter {
         }
     }
 
+    /// Turns the command line into a call that has taken no step yet.
     pub(super) fn new_call(&self, queue: QueueSetup, inputs: &Inputs) -> CallState {
         let args = &self.args;
         let front_end = match self.queue.policy {
@@ -134,7 +146,7 @@ impl Submitter {
                 .map(PathBuf::from)
                 .collect(),
         ];
-        // The project of `make` may be moved.
+        // `make` keeps relative paths, so that its project directory can be moved.
         let paths = self.args.paths.iter().flat_map(|path| {
             if self.queue.policy.has_portable_ids() {
                 Ok(path.clone())
@@ -281,6 +293,7 @@ impl Submitter {
         Ok(())
     }
 
+    /// The outputs that only older inputs have written. The inputs of this call are never among them.
     pub(super) async fn obsolete(&self, inputs: &Inputs, examined: Examined) -> Result<Obsolete> {
         let ids: Vec<&ItemId> = inputs.files.iter().map(|input| &input.id).collect();
         let mut obsolete = Obsolete::find(&self.queue, &ids, Path::new(""), examined).await?;

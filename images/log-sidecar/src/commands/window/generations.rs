@@ -8,7 +8,8 @@ use crate::commands::request::Request;
 use crate::commands::walk::{Archive, Entry, Need};
 use crate::times::TimeFormat;
 
-/// The need for a generation by its seal alone.
+/// Decides from the seal whether a generation may have lines of the time window. One with missing or damaged objects
+/// is always read, so that the damage is reported. [`widen`] adds those that are selected by their upload time.
 pub(super) fn need(request: &Request<'_>, saved: &Saved) -> Need {
     match request.times {
         _ if saved.missing() > 0 || !saved.damaged.is_empty() => Need::Wanted,

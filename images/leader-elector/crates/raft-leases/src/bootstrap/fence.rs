@@ -1,4 +1,11 @@
 //! Stops a member from acquiring and renewing leases while another group could grant them.
+//!
+//! A *group* is a Raft cluster, and its *seeds* are the members in the peer list. Each member describes itself to the
+//! others in a [`Hello`]. A member is *fenced* in two situations:
+//!
+//! - It reaches no seed of its own group. The seeds may then have lost their disks, and be forming a new group.
+//! - Its group has met a *rival*, another group, with a higher *rank*. The rank is a group's last fencing token, rounded
+//!   down. Stores reject lower tokens, so the group with the higher ones must be the one that continues.
 
 use std::time::Duration;
 
@@ -14,8 +21,8 @@ pub(super) const RANK_SHIFT: u32 = 10;
 pub enum Fenced {
     /// The member reaches no seed of its group, so the seeds may be bootstrapping another one.
     NoSeed,
-    /// The member must discard its state and find a group again: all seeds have moved to a new group, its own has
-    /// stopped working before it admitted the member, or another recovery has superseded its own.
+    /// The member must discard its state and find a group again. Either all seeds have moved to a new group, or its
+    /// group stopped working before admitting it, or a later `ctl recover` has replaced its group.
     Abandoned,
     /// The group has met another one with higher tokens.
     Outranked,
@@ -28,6 +35,7 @@ pub enum Fenced {
 pub struct Fence {
     /// How long the leases of another group can outlast the last contact with it.
     delay: Duration,
+    /// The member stays fenced until this time, because a rival with a higher rank was seen.
     outranked_until: Boottime,
 }
 
@@ -62,6 +70,8 @@ impl Fence {
             .filter(|it| status.voters.contains(&it.id));
         let has_quorum =
             connected_voters.count() > status.voters.len() / 2 && status.leader != MemberId::NONE;
+
+        // Only a group that can grant leases has a rank. One member that sees a higher one fences its whole group.
         let rank = (has_quorum && has_seed).then_some(last_token.0 >> RANK_SHIFT);
         own.fencing.get_or_insert_default().rank = rank;
         own.fencing.get_or_insert_default().sees_higher_rank = sees_higher_rank(own, known);
@@ -69,8 +79,9 @@ impl Fence {
             self.outranked_until = now + self.delay;
         }
 
+        let was_never_admitted = status.applied == 0;
         let is_successor = |rival: &Hello| known.is_seed(rival.id) && rival.may_grant();
-        let fenced = if status.applied == 0 && !known.group_members(own).any(Hello::may_grant) {
+        let fenced = if was_never_admitted && !known.group_members(own).any(Hello::may_grant) {
             Some(Fenced::Abandoned)
         } else if has_seed {
             (now < self.outranked_until).then_some(Fenced::Outranked)
@@ -79,6 +90,8 @@ impl Fence {
         } else {
             Some(Fenced::NoSeed)
         };
+
+        // With `--follow-pods`, new pods join only a group that reports a quorum.
         if let Some(pod) = &mut own.pod {
             pod.has_quorum = has_quorum && fenced.is_none();
         }
@@ -86,7 +99,7 @@ impl Fence {
     }
 }
 
-/// Whether a connected group outranks the member's own. Stores refuse lower tokens, so the higher ones must go on.
+/// Whether a connected group has a higher rank than the member's own. The id of the group breaks a tie.
 fn sees_higher_rank(own: &Hello, known: &KnownPeers) -> bool {
     let ranks = known.group_members(own).filter_map(Hello::rank);
     // A group without a quorum grants nothing. If it yielded, each Raft election of the winner would fence both groups.

@@ -32,12 +32,12 @@ pub enum Owner {
     Unreachable,
 }
 
-/// How the copy of this process relates to the queue on the server.
+/// How this process's local copy of the queue's records compares with the records in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CopyState {
-    /// The server has no change that the copy lacks, so the copy can be written to it.
+    /// The copy has every change that Redis has, so writing the copy to Redis loses nothing.
     Complete,
-    /// The server has all changes of the copy, and another process has gone on from there.
+    /// Redis has every change of the copy, and later changes by another process.
     Outdated,
     /// Each has changes that the other lacks.
     Diverged,

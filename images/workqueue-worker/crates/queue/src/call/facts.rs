@@ -53,7 +53,7 @@ pub struct KnownSubmission {
     pub name: SubmissionName,
     /// The progress of the whole submission.
     pub status: SubmissionStatus,
-    /// The inputs of the call that the submission has.
+    /// Those inputs of the present call that this submission contains.
     pub inputs: Vec<KnownInput>,
     /// What the workers have reported about the outputs of these inputs.
     pub warnings: BTreeSet<String>,

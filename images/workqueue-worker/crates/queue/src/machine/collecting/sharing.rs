@@ -1,4 +1,9 @@
 //! Lets an unfinished item belong to several submissions, whose `reduce` stages all wait for it.
+//!
+//! If two calls of `submit` name the same file, its item runs once. [`Item::run`] is then the later submission, and
+//! [`Item::shared_with`] has the earlier ones. Each of those submissions counts the item in its totals, and each has
+//! its own *group* for every `reduce` stage: the record that counts the items whose results are still missing. The
+//! functions here keep both counts right when an item enters or leaves a submission.
 
 use anyhow::Result;
 
@@ -19,27 +24,32 @@ impl Transaction<'_> {
         if item.belongs_to(name) {
             return Ok(item);
         }
-        self.change_submissions(&item, |run| run.overtaken = true)?;
+
+        // The `reduce` of an earlier submission must not overwrite the output of this later one.
+        self.change_submissions(&item, |submission| submission.overtaken = true)?;
         let earlier = std::mem::replace(&mut item.run, name.to_owned());
         item.shared_with.push(earlier);
         self.update(&item)?;
 
-        if let Some(run) = self.submission(name)? {
-            *run.count(item.state) += 1;
-            run.unrouted += item.unrouted.len() as u64;
+        if let Some(submission) = self.submission(name)? {
+            *submission.count(item.state) += 1;
+            submission.unrouted += item.unrouted.len() as u64;
         }
         for id in reduces_that_lack(self.layout, &item, name) {
             if id.awaits(&item) {
                 id.enter(self.records)?;
             } else {
+                // The item is dead-lettered, and this stage does not wait for a requeue.
                 id.change(self.records, |group| group.dead += 1)?;
             }
         }
         Ok(item)
     }
 
-    /// Takes an item out of the chosen submissions, unless no other one would remain. They count it as done, or else
-    /// as cancelled.
+    /// Takes an item out of the submissions for which `leaves` is true. Does nothing if no submission would remain.
+    ///
+    /// If the item is unfinished, those submissions count it as cancelled, and their `reduce` stages stop waiting for
+    /// it. The item keeps running for the other submissions.
     pub(crate) fn leave_submissions(
         &mut self,
         item: Item,
@@ -60,9 +70,10 @@ impl Transaction<'_> {
         }
 
         for name in left {
-            if let Some(run) = self.submission(&name)? {
-                *run.count(item.state) = run.count(item.state).saturating_sub(1);
-                run.cancelled += 1;
+            if let Some(submission) = self.submission(&name)? {
+                let count = submission.count(item.state);
+                *count = count.saturating_sub(1);
+                submission.cancelled += 1;
             }
             for id in reduces_that_lack(self.layout, &item, &name) {
                 if id.awaits(&item) {
@@ -75,7 +86,7 @@ impl Transaction<'_> {
 }
 
 /// The groups of a submission's `reduce` stages that have not received the results of an item yet.
-fn reduces_that_lack(layout: &Layout, item: &Item, run: &SubmissionName) -> Vec<GroupId> {
+fn reduces_that_lack(layout: &Layout, item: &Item, submission: &SubmissionName) -> Vec<GroupId> {
     if item.has_ended() {
         return Vec::new();
     }
@@ -83,6 +94,6 @@ fn reduces_that_lack(layout: &Layout, item: &Item, run: &SubmissionName) -> Vec<
         return Vec::new();
     };
     let mut groups = GroupId::fed_by(layout, stage, item);
-    groups.retain(|id| id.scope == run.as_str() && layout.pipeline[id.stage].is_reduce());
+    groups.retain(|id| id.scope == submission.as_str() && layout.pipeline[id.stage].is_reduce());
     groups
 }
