@@ -100,7 +100,8 @@ impl GroupId {
 
     /// Parts that a group has passed on as its result; none if the queue does not know them any more.
     pub(crate) fn passed(&self, view: View<'_>, group: &Group) -> Result<Option<Passed>> {
-        if !group.passed.is_empty() {
+        // A group of only dead-lettered items has passed on nothing, and may have no item that says so.
+        if !group.passed.is_empty() || group.parts == 0 {
             return Ok(Some(Passed {
                 parts: group.passed.clone(),
                 files: group.passed_files.clone(),

@@ -126,3 +126,13 @@ fn the_file_of_a_former_reduce_is_not_obsolete_if_an_input_has_published_it() {
          check",
     );
 }
+
+#[test]
+fn a_reduce_without_a_command_collects_again_after_all_its_inputs_had_failed() {
+    Player::start(
+        "pipeline p; q needs=p reduce=skip no-command; r needs=q
+         submit b
+         work 3 failing p
+         check",
+    );
+}
