@@ -8,7 +8,7 @@ use crate::id::{self, ItemId};
 use crate::item::{Group, Item, Part, State};
 use crate::list::List;
 use crate::machine::Transaction;
-use crate::machine::collecting::group::GroupId;
+use crate::machine::collecting::group::{GroupId, remove_group};
 use crate::machine::collecting::parts::Passed;
 use crate::machine::store::key::{self, PartKey};
 use crate::machine::store::write;
@@ -118,6 +118,12 @@ impl Withdrawn {
             self.add_followers(&result);
             self.remove_followers(transaction, &result)?;
             transaction.remove(&result.id)?;
+            // A `reduce` without a command has no record whose removal would take its later joins along.
+            for later in GroupId::fed_by(transaction.layout, id.stage, &result) {
+                if later.scope == result.id.as_str() {
+                    remove_group(transaction.records, later.number, &later.scope)?;
+                }
+            }
             if let Some(passed) = passed {
                 self.put_back(transaction.records, id, passed)?;
             }

@@ -136,3 +136,13 @@ fn a_reduce_without_a_command_collects_again_after_all_its_inputs_had_failed() {
          check",
     );
 }
+
+#[test]
+fn a_join_after_a_reduce_without_a_command_gets_the_result_of_a_retried_input() {
+    Player::start(
+        "pipeline p; q needs=p reduce=skip no-command; r needs=q; t needs=r join=skip
+         submit a,b
+         work 9 failing p
+         check",
+    );
+}
