@@ -24,7 +24,7 @@ pub use offered::offered;
 
 /// Name of the marker for the list that [`offered`] returns. Only tests use this marker; the pages do not have it.
 const OFFERED: &str = "offered";
-const FLAG_COLUMNS: [&str; 4] = ["Flag", "Variable", "Default", "Meaning"];
+const FLAG_COLUMNS: [&str; 3] = ["Flag", "Default", "Meaning"];
 
 /// The error for a page that lacks the markers of a table.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -82,12 +82,19 @@ pub fn reference_page(
     metrics: &[Metric],
 ) -> Result<String, MarkerError> {
     // A shared flag is listed only if the image gives it another default or meaning.
-    let shared_flags = flag_rows(image, &bare_command(image));
-    let mut own_flags = flag_rows(image, command);
+    let shared_flags = flag_rows(&bare_command(image));
+    let mut own_flags = flag_rows(command);
     own_flags.retain(|row| !shared_flags.contains(row));
     let text = splice(text, "flags", &table(&FLAG_COLUMNS, own_flags.into_iter()))?;
 
-    let text = splice(&text, "endpoints", &endpoints_table(endpoints))?;
+    // The page for all images lists the reload. An image without further endpoints needs no table.
+    let mut own_endpoints = endpoints.to_vec();
+    own_endpoints.retain(|endpoint| endpoint.path != crate::RELOAD.path);
+    let text = match splice(&text, "endpoints", &endpoints_table(&own_endpoints)) {
+        Err(_) if own_endpoints.is_empty() => text,
+        spliced => spliced?,
+    };
+
     let text = splice(&text, "metrics", &metrics_table(metrics))?;
     if text.contains(&format!("<!-- generated:{OFFERED} -->")) {
         splice(&text, OFFERED, &offered(image, command, endpoints, metrics))
@@ -96,13 +103,13 @@ pub fn reference_page(
     }
 }
 
-/// Renders a table of all visible long flags, with short form, variable, default and meaning.
+/// Renders a table of all visible long flags, with short form, default and meaning.
 #[must_use]
-pub fn flags_table(image: &Image, command: &Command) -> String {
-    table(&FLAG_COLUMNS, flag_rows(image, command).into_iter())
+pub fn flags_table(command: &Command) -> String {
+    table(&FLAG_COLUMNS, flag_rows(command).into_iter())
 }
 
-fn flag_rows(image: &Image, command: &Command) -> Vec<Vec<String>> {
+fn flag_rows(command: &Command) -> Vec<Vec<String>> {
     settable(command)
         .filter(|arg| !arg.is_hide_set())
         .map(|arg| {
@@ -127,12 +134,7 @@ fn flag_rows(image: &Image, command: &Command) -> Vec<Vec<String>> {
                 String::new()
             };
             let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-            vec![
-                format!("{short}`--{long}{value}`"),
-                format!("`{}`", image.variable(long)),
-                default,
-                help,
-            ]
+            vec![format!("{short}`--{long}{value}`"), default, help]
         })
         .collect()
 }

@@ -23,7 +23,7 @@ const WORKER_ALIASES: [&str; 9] = [
     "ambassador_proxy_proxy_turns_total",
     "ambassador_proxy_proxy_bytes_held",
 ];
-const ALIAS_HELP: &str = "Alias of a metric whose name does not repeat `proxy_`";
+pub(crate) const ALIAS_HELP: &str = "Alias of a metric whose name does not repeat `proxy_`";
 
 /// The charts in the web UI.
 pub(crate) const CHARTS: [Chart; 4] = [

@@ -23,9 +23,10 @@ pub fn management_page(text: &str) -> Result<String, MarkerError> {
     let image = PLACEHOLDER_IMAGE;
     let command = management::command::<NoFlags>(&image);
     // The default ports differ between images, so the page shows a placeholder.
-    let flags = flags_table(&image, &command).replace(":0`", ":PORT`");
+    let flags = flags_table(&command).replace(":0`", ":PORT`");
     let text = splice(text, "probes", &endpoints_table(PROBES))?;
-    let text = splice(&text, "admin", &endpoints_table(&admin_endpoints()))?;
+    let admin = [admin_endpoints(), vec![management::RELOAD]].concat();
+    let text = splice(&text, "admin", &endpoints_table(&admin))?;
     let text = splice(&text, "commands", &commands_table(&image))?;
     let text = splice(&text, "flags", &flags)?;
     splice(&text, "metrics", &metrics_table(&management::metrics()))

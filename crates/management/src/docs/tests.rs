@@ -31,12 +31,12 @@ impl crate::ImageArgs for Own {
 
 #[test]
 fn flags_come_from_the_command() {
-    let table = flags_table(&IMAGE, &crate::command::<Own>(&IMAGE));
+    let table = flags_table(&crate::command::<Own>(&IMAGE));
     expect![[r#"
-        | Flag | Variable | Default | Meaning |
-        | --- | --- | --- | --- |
-        | `-u`, `--upstream ADDR` | `EXAMPLE_IMAGE_UPSTREAM` | `here` | Where to \| go |
-        | `--chatty` | `EXAMPLE_IMAGE_CHATTY` |  | Talk more |
+        | Flag | Default | Meaning |
+        | --- | --- | --- |
+        | `-u`, `--upstream ADDR` | `here` | Where to \| go |
+        | `--chatty` |  | Talk more |
     "#]]
     .assert_eq(
         &table
@@ -45,10 +45,7 @@ fn flags_come_from_the_command() {
             .map(|line| format!("{line}\n"))
             .collect::<String>(),
     );
-    assert!(
-        table.contains("| `--grace DURATION` | `EXAMPLE_IMAGE_GRACE` | `25s` |"),
-        "{table}"
-    );
+    assert!(table.contains("| `--grace DURATION` | `25s` |"), "{table}");
 }
 
 #[test]
