@@ -1,4 +1,4 @@
-//! Runs the clients and the SQL that `docs/leader-elector/clients.md` prints.
+//! Runs the clients and the SQL that `docs/leader-elector/clients.md` prints or links to.
 
 #![expect(clippy::print_stdout, reason = "the output names the step that failed")]
 

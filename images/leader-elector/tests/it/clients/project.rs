@@ -43,16 +43,18 @@ pub(super) fn printed(name: &str) -> String {
 impl Project {
     pub(super) fn new() -> Self {
         let project = Self(tempfile::tempdir().unwrap());
-        for name in [
-            "candidate.py",
-            "gunicorn.conf.py",
-            "Candidate.java",
-            "candidate.mjs",
-            "invoice.sql",
-        ] {
+        for name in ["candidate.py", "gunicorn.conf.py", "invoice.sql"] {
             fs::write(project.path(name), printed(name)).unwrap();
         }
         for (name, text) in [
+            (
+                "Candidate.java",
+                include_str!("../../../clients/Candidate.java"),
+            ),
+            (
+                "candidate.mjs",
+                include_str!("../../../clients/candidate.mjs"),
+            ),
             ("app.py", include_str!("app.py")),
             ("App.java", include_str!("App.java")),
             ("app.mjs", include_str!("app.mjs")),
