@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use crate::process::{all_images, output_of, recipes_of};
 
 /// Documents that no test of an image reads.
-const PROSE: [&str; 11] = [
+const PROSE: [&str; 12] = [
     "CHANGELOG.md",
     "CONTRIBUTING.md",
     "SECURITY.md",
@@ -20,6 +20,7 @@ const PROSE: [&str; 11] = [
     "docs/pictures",
     "docs/contributing/style.md",
     "docs/contributing/testing.md",
+    "tests/README.md",
 ];
 
 #[derive(Default)]
