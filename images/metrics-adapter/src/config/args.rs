@@ -270,7 +270,7 @@ pub struct JmxArgs {
     /// jmx_exporter rules file, with the JVM's address in `hostPort` or `jmxUrl`
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// Whether the file may be one of the Java agent, which names no JVM.
+    /// Whether `hostPort` and `jmxUrl` may both be missing, as in a rules file for jmx_exporter's Java agent.
     #[arg(skip)]
     pub agent: bool,
 }

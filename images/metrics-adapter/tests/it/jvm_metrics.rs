@@ -65,8 +65,18 @@ fn documented_rows() -> BTreeSet<String> {
         .unwrap()
         .lines()
         .filter_map(|line| line.strip_prefix("| ").filter(|row| row.starts_with('`')))
-        .map(|row| row.strip_suffix(" |").unwrap().to_owned())
+        .flat_map(|row| without_braces(row.strip_suffix(" |").unwrap()))
         .collect()
+}
+
+/// Expands `a_{b,c}` to `a_b` and `a_c`.
+fn without_braces(row: &str) -> Vec<String> {
+    let Some((before, rest)) = row.split_once('{') else {
+        return vec![row.to_owned()];
+    };
+    let (choices, after) = rest.split_once('}').unwrap();
+    let choices = choices.split(',');
+    choices.map(|it| format!("{before}{it}{after}")).collect()
 }
 
 #[test]
