@@ -131,7 +131,9 @@ fn on_this_machine(word: &str) -> Result<String> {
     }
     match word.split_once(":/") {
         // An unnamed volume, which is removed with its container.
-        Some((volume, path)) if !volume.contains('/') => Ok(format!("/{path}")),
+        Some((volume, path)) if !volume.contains('/') && !word.contains("://") => {
+            Ok(format!("/{path}"))
+        }
         _ => Ok(word.to_owned()),
     }
 }
@@ -266,7 +268,7 @@ pub(crate) fn request_leadership(container: &Container, command: &str) -> Result
 
 #[test]
 fn ambassador_proxy() {
-    lines_of_the_readme("ambassador-proxy", 11211);
+    lines_of_the_readme("ambassador-proxy", 6379);
 }
 
 #[test]
