@@ -120,6 +120,9 @@ fn a_real_prometheus_fills_the_dashboard_and_alerts_on_real_failures() -> Result
     assert!(merge_fails, "{:#?}", prometheus.alerts());
     expect(&system, "ServiceInTrouble", "in search-0 ");
 
+    system.break_scheduled_job()?;
+    expect(&system, "LeaderElectorJobFailed", "job backup of backup ");
+
     system.kill("app-1");
     expect(&system, "LeaderElectorVoterDown", "of app has");
     system.kill("app-2");

@@ -47,6 +47,7 @@ impl System {
             dir: tempfile::tempdir()?,
         };
         system.start_members()?;
+        system.start_scheduled_job()?;
         system.start_proxy()?;
         let leaves = system.start_leaves()?;
         system.start_search(leaves)?;
@@ -87,6 +88,23 @@ impl System {
             "--id app-1 --http {api} --storage memory --peer-listen {address} --peers app-1={address}"
         );
         self.run("app", 1, "leader-elector", &args);
+    }
+
+    /// Starts a sidecar, and a job that succeeds every other second while the file `backups` exists.
+    fn start_scheduled_job(&mut self) -> Result<()> {
+        self.write("backups", "")?;
+        let (api, peer) = (free_address(), free_address());
+        let args = format!(
+            "--id backup-0 --election backup --http {api} --storage memory \
+             --peer-listen {peer} --peers backup-0={peer}"
+        );
+        self.run("backup", 0, "leader-elector", &args);
+
+        let args = format!("exec --http {api} --state-file backup.state");
+        let mut job = self.command("leader-elector", &args);
+        job.args(["--schedule", "*/2 * * * * *", "--", "test", "-e", "backups"]);
+        self.pods.insert("backup-job".to_owned(), Child::start(job));
+        Ok(())
     }
 
     fn start_proxy(&mut self) -> Result<()> {
@@ -272,6 +290,10 @@ impl System {
     /// Kills a program with all its descendants.
     pub(super) fn kill(&mut self, pod: &str) {
         self.pods.remove(pod).expect("the pod runs");
+    }
+
+    pub(super) fn break_scheduled_job(&self) -> Result<()> {
+        Ok(fs::remove_file(self.dir.path().join("backups"))?)
     }
 
     pub(super) fn kill_second_redis(&mut self) {
