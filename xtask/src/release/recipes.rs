@@ -12,13 +12,14 @@ use crate::process::{chosen_images, command};
 
 /// The files and directories in the archive. The fragments, the manifests and the alerts refer to pages of the manual,
 /// which link to each other, and the configuration files of the recipes refer to their schemas.
-const PATHS: [&str; 11] = [
+const PATHS: [&str; 12] = [
     "compose",
     "kubernetes",
     "monitoring",
     "schemas",
     "docs",
     "images/*/README.md",
+    "tests/README.md",
     "bench/results.md",
     "README.md",
     "CHANGELOG.md",
