@@ -37,7 +37,7 @@ pub(super) fn run(steps: &mut Steps, profile: &str, built: &[Target]) -> Option<
             let reason = format!(
                 "{}: {}",
                 target.arch,
-                dist::missing_tools(&target).unwrap_or_default()
+                dist::missing_tools(target).unwrap_or_default()
             );
             nextest.variables.push(("RELEASE_LEFT_OUT", reason));
         }

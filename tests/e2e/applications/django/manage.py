@@ -2,9 +2,8 @@
 
 import sys
 
-from django.core.management import call_command, execute_from_command_line
-
 import shop  # noqa: F401
+from django.core.management import call_command, execute_from_command_line
 
 call_command("migrate", verbosity=0)
 execute_from_command_line(sys.argv)
