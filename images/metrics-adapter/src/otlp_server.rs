@@ -167,7 +167,7 @@ impl OtlpServer {
                 .keep_alive_interval(IDLE_TIME)
                 .max_concurrent_streams(STREAMS_MAX)
                 .initial_connection_window_size(BUFFER_BYTES_MAX);
-            // It is normal for clients to disconnect at any point.
+            // Clients may disconnect at any point.
             let _ = http.serve_connection(TokioIo::new(stream), service).await;
         } else {
             let mut http = http1::Builder::new();

@@ -1,4 +1,4 @@
-//! What all front ends use to take the steps of [`queue::call`]: requests, and the files in the output directories.
+//! The operations with which all front ends take the steps of [`queue::call`]: requests, and the files in the output directories.
 
 pub(crate) mod named;
 pub(crate) mod obsolete;

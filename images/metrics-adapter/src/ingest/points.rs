@@ -100,7 +100,7 @@ impl Ingest {
         self.points.bytes.store(receiver.bytes(), Ordering::Relaxed);
     }
 
-    /// What has happened to all points so far.
+    /// The outcomes of all points so far.
     pub(crate) fn points_report(&self) -> Report {
         self.points.report.lock().clone()
     }

@@ -1,7 +1,7 @@
 //! Takes the steps that [`decide`] chooses for a call of `submit`, its watcher or `make`.
 //!
 //! A *call* is one use of such a front end, from its list of inputs to its exit code. This file has no rules of its own.
-//! It sends the request that each [`Step`] names, and notes the response in the call's [`Facts`]:
+//! This module sends the request that each [`Step`] names, and notes the response in the call's [`Facts`]:
 //!
 //! 1. [`Submitter::queue_setup`] and [`Submitter::new_call`] describe the queue and what the user has asked for.
 //! 2. [`Submitter::advance`] takes steps until all work is in the queue, and returns a [`Pause`].
@@ -35,7 +35,7 @@ use crate::rerun::obsolete::{Examined, Obsolete};
 pub(super) struct CallState {
     pub(super) call: Call,
     facts: Facts,
-    /// What the step [`Step::Restart`] has run again.
+    /// The work that the step [`Step::Restart`] has run again.
     pub(super) restarted: Restarted,
     /// For the position of each input that a watcher has submitted before: the id that the input had then.
     pub(super) previous_ids: BTreeMap<usize, ItemId>,
@@ -52,7 +52,7 @@ pub(super) enum Pause {
 // === impl CallState ===
 
 impl CallState {
-    /// What the queue knew about the inputs before this call.
+    /// The queue's records of the inputs before this call.
     pub(super) fn known_before(&self) -> &[KnownSubmission] {
         self.facts.before.as_deref().unwrap_or_default()
     }

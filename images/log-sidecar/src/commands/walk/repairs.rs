@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use super::{Entry, Need};
 use crate::commands::catalog::Position;
 
-/// What a generation says about the one that it repairs.
+/// A generation's record of the generation that it repairs.
 pub(super) struct Repair {
     /// The last generation of the earlier upload.
     pub(super) of: Position,

@@ -1,4 +1,4 @@
-//! What a counter or a histogram has counted, and the difference between two such amounts.
+//! The amount that a counter or a histogram has counted, and the difference between two such amounts.
 
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +34,7 @@ pub(crate) struct Exponential {
 }
 
 impl Amount {
-    /// What was counted since `earlier`. Returns `None` if any count has fallen.
+    /// The increase since `earlier`. Returns `None` if any count has fallen.
     pub(crate) fn since(&self, earlier: &Self) -> Option<Self> {
         let sum = (self.sum - earlier.sum).clamp(f64::MIN, f64::MAX);
         let buckets = match (&self.buckets, &earlier.buckets) {

@@ -10,7 +10,7 @@ use timestamps::WallNs;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize, Serialize)]
 pub(crate) struct Key(u64, u64);
 
-/// What is hashed. Equal texts in different roles get different keys.
+/// The role of the hashed text. Equal texts in different roles get different keys.
 #[derive(Clone, Copy)]
 pub(crate) enum Role {
     Service = 1,

@@ -42,7 +42,7 @@ pub struct Receiver {
     levels: HashMap<SeriesId, Identity>,
 }
 
-/// What is known about all metrics of a resource.
+/// The context that all metrics of a resource share.
 struct Source {
     sender: Sender,
     /// The hash of all attributes.
@@ -51,7 +51,7 @@ struct Source {
     sender_labels: CommonLabels,
 }
 
-/// What is known about all points of a metric.
+/// The context that all points of a metric share.
 struct Context<'a> {
     metric: &'a Metric<'a>,
     sender: &'a Sender,

@@ -29,7 +29,7 @@ pub struct Report {
     pub points: u64,
     /// Cumulative points that were not counted, because their sender is older than the records.
     pub baselines: u64,
-    /// Those baselines that were needed only because records have expired.
+    /// The baselines that were needed only because records have expired.
     pub expired_baselines: u64,
     /// How often a sender had the start time of one with another id.
     pub shared_starts: u64,

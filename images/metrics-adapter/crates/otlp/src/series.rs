@@ -27,7 +27,7 @@ pub(crate) static REPORTED_SUMMARY: SummaryOptions = SummaryOptions {
     buf_cap: 1,
 };
 
-/// What the series of a metric have in common.
+/// The properties that the series of a metric share.
 pub(crate) struct Family<'a> {
     pub(crate) name: &'a str,
     pub(crate) help: &'a str,

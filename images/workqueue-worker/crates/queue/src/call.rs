@@ -19,7 +19,7 @@ pub use self::restart::{Reason, Restart};
 pub use self::waiting::Awaited;
 use crate::id::SubmissionName;
 
-/// What a front end does next. Each step names the member or method of [`Facts`] with which the front end notes the outcome.
+/// The next step of a front end. Each step names the member or method of [`Facts`] with which the front end notes the outcome.
 #[derive(Debug)]
 pub enum Step {
     /// Ask what the queue knows about the inputs, and upload those whose blobs are missing: [`Facts::note_lookup`].

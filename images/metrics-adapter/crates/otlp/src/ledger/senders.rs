@@ -15,7 +15,7 @@ use super::{Now, has_expired, table_bytes};
 use crate::key::Key;
 use crate::point::Period;
 
-/// What the attributes of a resource say about its sender.
+/// The identity of a sender, from the attributes of its resource.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Identity {
     pub(crate) service: Key,

@@ -18,7 +18,7 @@ struct Worker {
     instance: String,
     temporality: i32,
     start: u64,
-    /// What it has counted for each route since `start`.
+    /// The sender's count for each route since `start`.
     counts: [u64; ROUTES.len()],
 }
 

@@ -21,7 +21,7 @@ pub(super) enum Cell {
     /// A gauge whose labels were dropped; it belongs to a family of gauges.
     GaugeSum(Box<GaugeSum>),
     Summary(Box<Summary>),
-    /// It belongs to a family of summaries.
+    /// The cell belongs to a family of summaries.
     ReportedSummary(Box<ReportedSummary>),
     Histogram(Box<Histogram>),
     Set(Box<Cardinality>),

@@ -13,7 +13,7 @@ pub struct Conclusion {
     pub result: CallResult,
     /// Why the outputs differ from those of a call on an empty queue, apart from dead-lettered items.
     pub findings: Vec<Finding>,
-    /// What happens to the outputs that only earlier versions have written.
+    /// The handling of outputs that only earlier versions have written.
     pub pruning: Pruning,
 }
 
@@ -28,7 +28,7 @@ pub enum CallResult {
     Unfinished,
 }
 
-/// What a call does with obsolete outputs.
+/// A call's handling of obsolete outputs.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Pruning {
     /// The queue cannot prove that any output is obsolete.

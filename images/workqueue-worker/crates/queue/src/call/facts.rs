@@ -1,4 +1,4 @@
-//! What a front end has learned so far.
+//! The facts that a front end has gathered so far.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ pub struct Facts {
     pub before: Option<Vec<KnownSubmission>>,
     /// The names of inputs of which the interrupted submission has another version.
     pub changed_inputs: Option<Vec<String>>,
-    /// What the queue has accepted.
+    /// The queue's receipt for the inputs that it has accepted.
     pub receipt: Option<Receipt>,
     /// The submissions that have the inputs since then.
     pub after: Option<Vec<KnownSubmission>>,
@@ -53,9 +53,9 @@ pub struct KnownSubmission {
     pub name: SubmissionName,
     /// The progress of the whole submission.
     pub status: SubmissionStatus,
-    /// Those inputs of the present call that this submission contains.
+    /// The inputs of the present call that this submission contains.
     pub inputs: Vec<KnownInput>,
-    /// What the workers have reported about the outputs of these inputs.
+    /// The workers' reports about the outputs of these inputs.
     pub warnings: BTreeSet<String>,
     /// The items whose commands have written nothing.
     pub without_outputs: BTreeSet<ItemId>,

@@ -36,7 +36,7 @@ pub struct Batch {
     version: Option<VersionRule>,
 }
 
-/// What the items of a batch carry.
+/// The content that the items of a batch carry.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Payload {
     /// The content of each input.

@@ -1,4 +1,4 @@
-//! What the user asks for, what the queue offers, and the rules that follow from both.
+//! The user's request, the queue's abilities, and the rules that follow from both.
 
 use super::facts::{KnownInput, KnownSubmission};
 use crate::id::{Series, StageName, SubmissionName};
@@ -8,7 +8,7 @@ use crate::pipeline::{Pipeline, Stage};
 /// The parts of a call that do not change while it runs.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// What the user asks for.
+    /// The user's request.
     pub request: CallRequest,
     /// The queue when the call began.
     pub queue: QueueSetup,
@@ -57,10 +57,10 @@ pub enum Repeat {
     From(StageName),
 }
 
-/// What a queue runs, and what its binary can do.
+/// A queue's pipeline, and the abilities of its binary.
 #[derive(Clone, Debug)]
 pub struct QueueSetup {
-    /// What the binary supports.
+    /// The abilities of the binary.
     pub abilities: Abilities,
     /// The pipeline in use.
     pub pipeline: Pipeline,
@@ -68,7 +68,7 @@ pub struct QueueSetup {
     pub has_rejected_edit: bool,
 }
 
-/// What a queue's binary supports. Each level includes the previous ones.
+/// The abilities of a queue's binary. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Abilities {
     /// The queue treats each id as an input of its own.
