@@ -88,27 +88,32 @@ pub(super) fn brief_results_of_submission(
 /// The result of the `reduce` depends on that step, whichever command makes the result itself.
 pub(super) fn outdated_steps(
     transaction: &mut Transaction<'_>,
-    run: &SubmissionName,
+    submission: &SubmissionName,
 ) -> Result<Vec<Item>> {
-    let layout = transaction.layout;
     let mut steps = Vec::new();
-    'groups: for id in GroupId::of_submission(layout, run) {
-        if transaction.cache.with_current_steps.contains(&id.key) {
-            continue;
-        }
-        let rounds = id.load(transaction.records)?.rounds;
-        for round in 1..=rounds {
-            let step = transaction.view().item(&id.round_id(layout, round))?;
-            if let Some(step) = step.filter(|step| layout.is_outdated(step)) {
-                steps.push(step);
-                continue 'groups;
-            }
-        }
-        if rounds > 0 {
-            transaction.cache.with_current_steps.insert(id.key);
-        }
+    for id in GroupId::of_submission(transaction.layout, submission) {
+        steps.extend(first_outdated_step(transaction, id)?);
     }
     Ok(steps)
+}
+
+fn first_outdated_step(transaction: &mut Transaction<'_>, id: GroupId) -> Result<Option<Item>> {
+    if transaction.cache.with_current_steps.contains(&id.key) {
+        return Ok(None);
+    }
+    let layout = transaction.layout;
+    let rounds = id.load(transaction.records)?.rounds;
+    for round in 1..=rounds {
+        if let Some(step) = transaction.view().item(&id.round_id(layout, round))?
+            && layout.is_outdated(&step)
+        {
+            return Ok(Some(step));
+        }
+    }
+    if rounds > 0 {
+        transaction.cache.with_current_steps.insert(id.key);
+    }
+    Ok(None)
 }
 
 fn brief_item(transaction: &mut Transaction<'_>, id: &ItemId) -> Result<Option<Item>> {
