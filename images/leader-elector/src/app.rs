@@ -95,8 +95,7 @@ fn dispatch(loaded: &Loaded<Args>, early_signal: &EarlySignal) -> anyhow::Result
         Subcommand::Check(_) => offline::summarize(loaded, &sidecar_config(loaded)?),
         Subcommand::Own(OwnCommand::Probe(args)) => Ok(exec::probe::main(args)),
         Subcommand::Own(OwnCommand::Exec(args)) => {
-            let config =
-                ExecConfig::load(&loaded.args, &loaded.effective, args, &ProcessEnvironment)?;
+            let config = ExecConfig::load(loaded, args, &ProcessEnvironment)?;
             exec::main(&config, &loaded.shared, early_signal)
         }
         Subcommand::Own(OwnCommand::Install(args)) => install(&args.directory),

@@ -144,7 +144,7 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
 
         // The reports come first, because a sidecar that shuts down waits only for the resignation.
         if let Some((sidecar, lease)) = sidecar.zip(leadership.lease()) {
-            let job_report = job.as_ref().map(|job| job.report(sidecar, lease));
+            let job_report = job.as_ref().and_then(|job| job.report(sidecar));
             let failure_report = failure_report(sidecar, lease, &outcome);
             reports
                 .send(job_report.into_iter().chain(failure_report))

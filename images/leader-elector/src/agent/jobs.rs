@@ -30,7 +30,7 @@ pub(crate) struct JobReport {
     pub(crate) election: String,
     /// The name of the pod or container.
     pub(crate) container: String,
-    /// The token of the current lease.
+    /// The token of the current or last lease.
     pub(crate) token: u64,
     /// The token of the first lease of this `exec`, which identifies it.
     pub(crate) first_token: u64,
@@ -74,6 +74,8 @@ pub(crate) struct Job {
     reporters: VecDeque<(FencingToken, RunCounts)>,
     /// The report with the highest token.
     latest: JobReport,
+    /// Whether the last run of any process has failed.
+    has_last_run_failed: bool,
     recent_failure: RecentIncident,
     recent_skip: RecentIncident,
 }
@@ -119,10 +121,12 @@ impl Jobs {
 // === impl Job ===
 
 impl Job {
-    /// Whether the last run of the current leader has failed. `held_token` is that of this sidecar's lease.
-    pub(crate) fn is_failing(&self, held_token: Option<FencingToken>) -> bool {
+    /// Whether the last run that this sidecar knows has failed. `held_token` is that of its lease. The failure of a
+    /// former leader counts while it is recent, so that a run that has ended with its leadership fires an alert too.
+    pub(crate) fn is_failing(&self, held_token: Option<FencingToken>, now: Boottime) -> bool {
         let failure = self.latest.last_failure.as_ref();
         self.ongoing(failure, held_token).is_some()
+            || (self.has_last_run_failed && self.recent_failure.at(now).is_some())
     }
 
     /// Adds the findings. One that is ongoing does not expire, because a job may run only once a month.
@@ -156,8 +160,11 @@ impl Job {
     }
 
     fn update(&mut self, report: JobReport, now: Boottime) {
-        if !self.add_counts(FencingToken(report.first_token), report.runs) {
+        let Some(added) = self.add_counts(FencingToken(report.first_token), report.runs) else {
             return;
+        };
+        if added.succeeded > 0 || added.failed > 0 {
+            self.has_last_run_failed = report.last_failure.as_ref().is_some_and(|it| it.is_ongoing);
         }
         self.last_success_unix_s = self.last_success_unix_s.max(report.last_success_unix_s);
         if let Some(failure) = &report.last_failure {
@@ -171,19 +178,17 @@ impl Job {
         }
     }
 
-    /// Adds what a process has counted since its last report. Returns false for an outdated report.
-    fn add_counts(&mut self, reporter: FencingToken, counts: RunCounts) -> bool {
+    /// Adds what a process has counted since its last report. Returns that, or `None` for an outdated report.
+    fn add_counts(&mut self, reporter: FencingToken, counts: RunCounts) -> Option<RunCounts> {
         let position = self.reporters.iter().position(|(it, _)| *it == reporter);
         let previous = position.map_or_else(RunCounts::default, |at| self.reporters[at].1);
-        let Some(added) = counts.checked_sub(previous) else {
-            return false;
-        };
+        let added = counts.checked_sub(previous)?;
         self.runs = self.runs.saturating_add(added);
 
         self.reporters.retain(|(it, _)| *it != reporter);
         self.reporters.push_front((reporter, counts));
         self.reporters.truncate(REPORTERS_MAX);
-        true
+        Some(added)
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use jiff::tz::TimeZone;
-use management::{ConfigError, Effective, Environment, Location, Secret, WatchedFile};
+use management::{ConfigError, Environment, Loaded, Location, Secret, WatchedFile};
 
 use super::{Args, ExecArgs, Flags, ProbeArgs, TTL_MAX, TTL_MIN, files, in_units, values};
 use crate::agent::{ExecMetadata, JobIdentity};
@@ -34,6 +34,9 @@ pub(crate) struct ExecConfig {
     pub(crate) arbiter: ArbiterConfig,
     /// Time between `SIGTERM` and `SIGKILL`. The default depends on the time to live.
     pub(crate) kill_after: Option<Duration>,
+    /// How long a scheduled run may outlast a request to stop. Only the user knows the container's grace period, so
+    /// there is no default.
+    pub(crate) grace: Option<Duration>,
     /// Whether this process exits when the lease is lost.
     pub(crate) exit_on_loss: bool,
     pub(crate) state_file: Option<PathBuf>,
@@ -84,12 +87,14 @@ impl ProbeArgs {
 impl ExecConfig {
     /// Checks the flags of the image and those of the subcommand.
     pub(crate) fn load(
-        args: &Args,
-        effective: &Effective,
+        loaded: &Loaded<Args>,
         exec_args: &ExecArgs,
         env: &dyn Environment,
     ) -> Result<Self, ConfigError> {
-        let flags = Flags { args, effective };
+        let flags = Flags {
+            args: &loaded.args,
+            effective: &loaded.effective,
+        };
         let schedule = match &exec_args.schedule {
             Some(text) => Some(schedule(text, env)?),
             None => None,
@@ -112,6 +117,7 @@ impl ExecConfig {
             schedule,
             arbiter,
             kill_after: exec_args.kill_after,
+            grace: flags.is_set("grace").then_some(loaded.shared.grace),
             exit_on_loss: exec_args.exit_on_loss,
             state_file: exec_args.state_file.clone(),
         })

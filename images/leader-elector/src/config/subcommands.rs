@@ -10,10 +10,11 @@ use reqwest::header::{HeaderName, HeaderValue};
 use super::Args;
 
 /// The flags of the image that have an effect on `exec`.
-const IMAGE_FLAGS: [&str; 9] = [
+const IMAGE_FLAGS: [&str; 10] = [
     "config",
     "election",
     "exit-on-network-loss",
+    "grace",
     "http",
     "http-token-file",
     "id",
@@ -47,6 +48,9 @@ pub enum OwnCommand {
 fn describe_image_flags(exec: clap::Command) -> clap::Command {
     help::show_only(exec, &IMAGE_FLAGS).mut_args(|arg| match arg.get_long() {
         Some("http") => arg.help("Address of the sidecar's HTTP API"),
+        Some("grace") => arg
+            .help("With --schedule: end a running job, with SIGTERM and then SIGKILL, within this time after a stop request [default: no limit]")
+            .hide_default_value(true),
         _ => arg,
     })
 }

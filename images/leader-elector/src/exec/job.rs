@@ -60,8 +60,20 @@ impl<'c> Job<'c> {
         job
     }
 
-    /// Follows the leader after each due time, so that a takeover can name the times that no leader has seen.
+    /// A former leader goes on reporting, because the restart of its sidecar may be what has ended its last run.
     pub(super) async fn stand_by(
+        &mut self,
+        sidecar: &Sidecar<'_>,
+        state_of_newcomer: Option<&PublishedState>,
+    ) -> Infallible {
+        tokio::select! {
+            never = keep_reporting(self.history.subscribe(), Some(sidecar)) => never,
+            never = self.follow(sidecar, state_of_newcomer) => never,
+        }
+    }
+
+    /// Follows the leader after each due time, so that a takeover can name the times that no leader has seen.
+    async fn follow(
         &mut self,
         sidecar: &Sidecar<'_>,
         mut state_of_newcomer: Option<&PublishedState>,
@@ -94,7 +106,7 @@ impl<'c> Job<'c> {
         network: &mut NetworkWatch,
     ) -> Result<Outcome> {
         self.take_over(leadership.lease());
-        let reporting = keep_reporting(self.history.subscribe(), sidecar.zip(leadership.lease()));
+        let reporting = keep_reporting(self.history.subscribe(), sidecar);
         let working = async {
             let outcome = self.run_due_times(leadership, signals, network).await?;
             self.hold(outcome, leadership, signals).await
@@ -112,8 +124,8 @@ impl<'c> Job<'c> {
     }
 
     /// The request that reports all results so far.
-    pub(super) fn report(&self, sidecar: &Sidecar<'_>, lease: &Lease) -> RequestBuilder {
-        report_request(&self.history.borrow(), sidecar, lease)
+    pub(super) fn report(&self, sidecar: &Sidecar<'_>) -> Option<RequestBuilder> {
+        report_request(&self.history.borrow(), sidecar)
     }
 
     fn take_over(&mut self, lease: Option<&Lease>) {
@@ -326,13 +338,13 @@ fn validity(leadership: &Leadership<'_>) -> Option<Validity> {
 /// Sends the history to the sidecar whenever it changes. Any response counts, including the 404 of an older sidecar.
 async fn keep_reporting(
     mut history: watch::Receiver<History<'_>>,
-    recipient: Option<(&Sidecar<'_>, &Lease)>,
+    sidecar: Option<&Sidecar<'_>>,
 ) -> Infallible {
-    let Some((sidecar, lease)) = recipient else {
-        return std::future::pending().await;
-    };
     loop {
-        let request = report_request(&history.borrow_and_update(), sidecar, lease);
+        let request = sidecar.and_then(|it| report_request(&history.borrow_and_update(), it));
+        let Some(request) = request else {
+            return std::future::pending().await;
+        };
         let pause = match request.send().await {
             Ok(_) => REPORT_INTERVAL,
             Err(_) => REPORT_RETRY_PAUSE,
@@ -341,6 +353,7 @@ async fn keep_reporting(
     }
 }
 
-fn report_request(history: &History<'_>, sidecar: &Sidecar<'_>, lease: &Lease) -> RequestBuilder {
-    sidecar.job_report(&history.report(lease, &sidecar.metadata().exec_container))
+fn report_request(history: &History<'_>, sidecar: &Sidecar<'_>) -> Option<RequestBuilder> {
+    let report = history.report(&sidecar.metadata().exec_container)?;
+    Some(sidecar.job_report(&report))
 }

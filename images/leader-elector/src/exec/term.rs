@@ -6,6 +6,7 @@
 
 use std::io;
 use std::os::fd::AsFd;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use management::huge_pages;
@@ -39,7 +40,8 @@ pub(super) enum Outcome {
     /// The command has failed by itself, with this exit code.
     Crashed(u8),
     NotStarted(StartFailure),
-    /// The command was terminated, because its lease or the network was lost, or its supervisor failed.
+    /// The command was terminated, because its lease or the network was lost, its supervisor failed, or `--grace`
+    /// has passed.
     Lost,
 }
 
@@ -47,8 +49,10 @@ pub(super) enum Outcome {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OnStop {
     PassSignalOn,
-    /// The command does not get this signal, but gets the following ones.
-    LetCommandFinish,
+    /// The command does not get this signal, but gets the following ones. It must have ended after `grace`.
+    LetCommandFinish {
+        grace: Option<Duration>,
+    },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -74,6 +78,8 @@ pub(super) struct Term {
     /// Whether the supervisor has closed its socket.
     is_closed: bool,
     on_stop: OnStop,
+    /// When a command that was allowed to finish is terminated.
+    finish_by: Option<Boottime>,
     /// Whether a request to stop was passed on to the command.
     has_stop_request: bool,
     outcome: Outcome,
@@ -103,7 +109,9 @@ impl Term {
         let supervisor = huge_pages::with_host_setting(move || command.spawn())
             .context("starting the process that supervises the command failed")?;
         let on_stop = match config.schedule {
-            Some(_) => OnStop::LetCommandFinish,
+            Some(_) => OnStop::LetCommandFinish {
+                grace: config.grace,
+            },
             None => OnStop::PassSignalOn,
         };
         Ok(Self {
@@ -114,6 +122,7 @@ impl Term {
             phase: Phase::Running,
             is_closed: false,
             on_stop,
+            finish_by: None,
             has_stop_request: false,
             outcome: Outcome::Lost,
         })
@@ -157,8 +166,12 @@ impl Term {
     }
 
     fn forward_signal(&mut self, signal: &PassedSignal) {
-        if signal.is_stop_request && self.on_stop == OnStop::LetCommandFinish {
+        if signal.is_stop_request
+            && let OnStop::LetCommandFinish { grace } = self.on_stop
+        {
             self.on_stop = OnStop::PassSignalOn;
+            let time_left = grace.map(|grace| grace.saturating_sub(self.deadlines.kill_after()));
+            self.finish_by = time_left.map(|time_left| Boottime::now() + time_left);
             info!(
                 "stopping after the running job has finished; a second signal is passed on to it"
             );
@@ -196,7 +209,7 @@ impl Term {
             SupervisorEvent::Daemonized => {
                 if !self.has_stop_request {
                     warn!(
-                        "the command has exited and left processes in the background; stopping them. Keep a daemon in the foreground, as with `cron -f`"
+                        "the command has exited and left processes in the background; stopping them. Keep a daemon in the foreground, as with `cron -f`, or end a script with `wait`"
                     );
                 }
             }
@@ -263,7 +276,7 @@ impl Term {
     fn next_deadline(&self) -> Boottime {
         let terminate_at = self.deadlines.terminate_at();
         match self.phase {
-            Phase::Running => terminate_at,
+            Phase::Running => terminate_at.min(self.finish_by.unwrap_or(terminate_at)),
             Phase::StopRequested if self.is_closed => terminate_at,
             Phase::StopRequested => terminate_at + self.deadlines.kill_after() / TAKEOVER_PARTS,
             Phase::Terminated | Phase::Finished => self.deadlines.kill_at(),
@@ -273,6 +286,9 @@ impl Term {
     fn enforce_deadlines(&mut self) {
         while Boottime::now() >= self.next_deadline() {
             match self.phase {
+                Phase::Running if self.finish_by == Some(self.next_deadline()) => {
+                    self.stop("the job has not finished within --grace");
+                }
                 Phase::Running => self.stop(
                     "the lease was not renewed in time, or the supervisor process is unresponsive",
                 ),

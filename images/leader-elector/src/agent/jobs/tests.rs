@@ -46,14 +46,24 @@ fn a_failure_lasts_while_its_leader_leads_and_no_run_has_succeeded() {
     let a_month_later = Boottime(Duration::from_hours(720));
     let held = Some(FencingToken(1));
     let failed = job_after([report(1, 1, 0, Some(true))]);
-    assert!(failed.is_failing(held));
-    assert!(!failed.is_failing(None));
-    assert!(!failed.is_failing(Some(FencingToken(2))));
+    assert!(failed.is_failing(held, a_month_later));
+    assert!(!failed.is_failing(None, a_month_later));
+    assert!(!failed.is_failing(Some(FencingToken(2)), a_month_later));
     assert_eq!(failed.recent_failure.at(a_month_later), None);
 
     let recovered = job_after([report(1, 1, 0, Some(true)), report(1, 1, 1, Some(false))]);
-    assert!(!recovered.is_failing(held));
+    assert!(!recovered.is_failing(held, Boottime::default()));
     assert!(recovered.recent_failure.at(Boottime::default()).is_some());
+}
+
+#[test]
+fn a_recent_failure_of_a_former_leader_lasts_until_a_run_succeeds() {
+    let failure = || report(1, 1, 0, Some(true));
+    let is_failing = |job: Job| job.is_failing(Some(FencingToken(2)), Boottime::default());
+    assert!(is_failing(job_after([failure(), report(2, 2, 0, None)])));
+
+    let success = report(2, 2, 1, None);
+    assert!(!is_failing(job_after([failure(), success, failure()])));
 }
 
 #[test]

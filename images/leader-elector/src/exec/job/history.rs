@@ -16,11 +16,18 @@ use crate::schedule::planner::{SkipReason, Skipped};
 /// The due times that this process has started or skipped.
 pub(super) struct History<'s> {
     schedule: &'s Schedule,
-    first_token: Option<FencingToken>,
+    leases: Option<Leases>,
     runs: RunCounts,
     last_success: Option<Timestamp>,
     last_failure: Option<Event>,
     last_skip: Option<Event>,
+}
+
+/// The leases that this process has held.
+struct Leases {
+    election: String,
+    first: FencingToken,
+    latest: FencingToken,
 }
 
 /// A run that has ended.
@@ -49,7 +56,7 @@ impl<'s> History<'s> {
     pub(super) fn new(schedule: &'s Schedule) -> Self {
         Self {
             schedule,
-            first_token: None,
+            leases: None,
             runs: RunCounts::default(),
             last_success: None,
             last_failure: None,
@@ -111,20 +118,26 @@ impl<'s> History<'s> {
     }
 
     pub(super) fn note_lease(&mut self, lease: &Lease) {
-        self.first_token.get_or_insert(lease.token);
+        self.leases = Some(Leases {
+            election: lease.election.clone(),
+            first: self.leases.as_ref().map_or(lease.token, |it| it.first),
+            latest: lease.token,
+        });
     }
 
-    pub(super) fn report(&self, lease: &Lease, container: &str) -> JobReport {
-        JobReport {
-            election: lease.election.clone(),
+    /// Returns `None` if this process has never held a lease.
+    pub(super) fn report(&self, container: &str) -> Option<JobReport> {
+        let leases = self.leases.as_ref()?;
+        Some(JobReport {
+            election: leases.election.clone(),
             container: container.to_owned(),
-            token: lease.token.0,
-            first_token: self.first_token.unwrap_or(lease.token).0,
+            token: leases.latest.0,
+            first_token: leases.first.0,
             runs: self.runs,
             last_success_unix_s: self.last_success.map(Timestamp::as_second),
             last_failure: self.last_failure.as_ref().map(Event::to_incident),
             last_skip: self.last_skip.as_ref().map(Event::to_incident),
-        }
+        })
     }
 }
 

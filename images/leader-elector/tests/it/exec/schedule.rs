@@ -188,6 +188,26 @@ fn a_second_signal_is_passed_on_and_leaves_the_lease_to_expire() {
 }
 
 #[test]
+fn all_processes_of_a_run_that_outlasts_the_grace_period_get_sigterm_first() {
+    let dir = tempfile::tempdir().unwrap();
+    let backup = "trap 'echo unlocked now; exit' TERM; echo begin; sleep 1000 & wait";
+    let pipeline = format!("sleep 1000 | sh -c \"{backup}\"");
+    let flags = [EACH_SECOND, "--grace=31s", "--kill-after=30s"];
+    let mut leader = lock::locking(dir.path(), &flags, &pipeline);
+    printed(&leader, "begin", 1);
+
+    leader.signal(Signal::SIGTERM);
+    leader.logged(FINISHES);
+    assert_eq!(leader.end().code(), Some(137));
+    assert_eq!(printed(&leader, "unlocked", 1), ["now"]);
+    assert_eq!(
+        leader.logged("stopping the command")["reason"],
+        "the job has not finished within --grace"
+    );
+    leader.logged("the job failed");
+}
+
+#[test]
 fn a_leader_without_a_recent_run_resigns_at_once() {
     let (_sidecar, address) = patient_sidecar(&[]);
     let mut leader = exec(address, &["--schedule=0 3 29 2 *"], "true");
@@ -212,6 +232,28 @@ fn a_stopping_sidecar_ends_the_job_and_its_successor_learns_of_that() {
     let sidecar = start_sidecar(address, &["--ttl=10s"]);
     printed(&leader, "job", 2);
     assert_eq!(level(&sidecar, "failed run", "stopped leading"), "trouble");
+}
+
+#[test]
+fn a_run_that_a_restart_of_the_sidecar_ends_is_failing_although_another_instance_leads() {
+    let address = free_address();
+    let mut sidecar = start_sidecar(address, &["--ttl=10s"]);
+    let leader = exec(address, &[EACH_SECOND], "echo begin; exec sleep 1000");
+    printed(&leader, "begin", 1);
+    sidecar.signal(Signal::SIGTERM);
+    assert!(sidecar.end().success());
+    leader.logged("the job failed");
+
+    leader.signal(Signal::SIGSTOP);
+    let sidecar = start_sidecar(address, &["--ttl=10s"]);
+    let successor = exec(address, &["--schedule=0 3 29 2 *"], "true");
+    successor.logged(LEADS_JOB);
+    leader.signal(Signal::SIGCONT);
+
+    until("the new sidecar knows of the failure", || {
+        metric(&sidecar, r#"leader_elector_job_failing{election="jobs"}"#) == Some(1.0)
+    });
+    assert_eq!(level(&sidecar, "failed run", "stopped leading"), "warning");
 }
 
 #[test]
