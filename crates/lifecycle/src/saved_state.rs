@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
@@ -72,6 +72,11 @@ pub trait SavedState: Send + Sync {
         false
     }
 
+    /// Whether the image's status already shows a refused state and a failed save.
+    fn reports_own_errors(&self) -> bool {
+        false
+    }
+
     /// When a shutdown saves the state.
     fn save_time(&self) -> SaveTime {
         SaveTime::AfterDrain
@@ -122,6 +127,7 @@ pub struct StateStore {
     status: Mutex<StateReport>,
     saves_succeeded: AtomicU64,
     saves_failed: AtomicU64,
+    is_refused: AtomicBool,
 }
 
 impl StateStore {
@@ -136,6 +142,7 @@ impl StateStore {
             status: Mutex::default(),
             saves_succeeded: AtomicU64::new(0),
             saves_failed: AtomicU64::new(0),
+            is_refused: AtomicBool::new(false),
         }
     }
 
@@ -177,6 +184,13 @@ impl StateStore {
             file: self.path().map(|path| path.display().to_string()),
             ..self.status.lock().clone()
         })
+    }
+
+    /// The number of refused files and failed saves, and the last error. `None` after a successful save.
+    pub fn errors(&self) -> Option<(u64, String)> {
+        let refusals = u64::from(self.is_refused.load(Ordering::Relaxed));
+        let count = refusals + self.saves_failed.load(Ordering::Relaxed);
+        Some((count, self.status.lock().error.clone()?))
     }
 
     /// Saves the state in the directory, and logs the result.
@@ -357,6 +371,7 @@ impl StateStore {
                     .ok()
                     .map(|()| aside.display().to_string());
                 tracing::error!(target: "management", file, error, moved_to, "the saved state is refused; starting without it");
+                self.is_refused.store(true, Ordering::Relaxed);
                 status.error = Some(format!("{file} was refused at the start: {error}"));
             }
         }

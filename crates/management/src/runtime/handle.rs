@@ -13,7 +13,7 @@ use lifecycle::{
     Check, CheckFuture, Critical, Drain, ExitReason, Heartbeat, Lifecycle, PodReadiness, Request,
     SavedState, Signal, State, Unhealthy, moment,
 };
-use operator_tools::facts::Facts;
+use operator_tools::facts::{Facts, Loss};
 use resource_limits::blocking;
 use serde_json::Value;
 use telemetry::metrics::{Families, ImageMetrics};
@@ -23,6 +23,13 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::parts::Parts;
+
+const STATE_ERRORS: Loss = Loss::warning(
+    "saved state",
+    "states were not restored or not saved",
+    "give this user access to --save-dir and its files, and free space there; to use a refused file, stop the \
+     container and give the file its old name",
+);
 
 /// The image's handle to the management interface. It is cheap to clone, and any thread may use it.
 #[derive(Clone)]
@@ -151,6 +158,14 @@ impl Handle {
     /// Makes the image's state available to `ctl state`. With `--save-dir`, this call restores the saved state, and a
     /// shutdown saves it. Call this before [`Handle::set_ready`].
     pub fn keep_state(&self, state: Arc<dyn SavedState>) {
+        if !state.reports_own_errors() {
+            let store = Arc::clone(&self.parts.api.store);
+            self.add_status(move |facts| {
+                if let Some((count, error)) = store.errors() {
+                    facts.count_with_error(STATE_ERRORS, count, &error);
+                }
+            });
+        }
         let time = state.save_time();
         if self.parts.api.store.keep(state) {
             self.parts.api.lifecycle.save_at(time);

@@ -133,6 +133,10 @@ impl SavedState for State {
         true
     }
 
+    fn reports_own_errors(&self) -> bool {
+        true
+    }
+
     fn can_fail_silently(&self) -> bool {
         true
     }

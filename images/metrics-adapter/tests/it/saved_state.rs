@@ -288,6 +288,11 @@ fn a_damaged_file_is_refused_by_name_and_the_adapter_starts() {
         "{logged}"
     );
     assert_eq!(adapter.metrics(), "");
+
+    let status = http::get(adapter.admin, "/mgmt/v1/status").unwrap().json();
+    let findings = status["service"]["findings"].as_array().unwrap();
+    let finding = findings.iter().find(|it| it["name"] == "saved state");
+    assert_eq!(finding.unwrap()["level"], "warning", "{status}");
 }
 
 #[test]
