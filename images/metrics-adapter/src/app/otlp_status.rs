@@ -62,8 +62,9 @@ fn loss(reason: Reason) -> Loss {
         ),
         Reason::Ambiguous => Loss::warning(
             "senders",
-            "OTLP points were rejected, because their senders cannot be told apart",
-            "give each process its own service.instance.id, or start the SDK after the fork",
+            "OTLP points were rejected, because a counter fell or its senders cannot be told apart",
+            "give each process its own service.instance.id, or start the SDK after the fork; a counter that \
+             falls by itself, such as Python's gc_count, is useless, so turn it off in the SDK",
         ),
     }
 }

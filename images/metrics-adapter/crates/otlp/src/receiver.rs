@@ -22,6 +22,9 @@ use crate::wire::Malformed;
 /// The number of points after which other users of the registry get a turn.
 const SLICE_POINTS: usize = 512;
 const HELP_BYTES_MAX: usize = 1_024;
+/// OpenTelemetry reserves these names for the host. Each process reports the same counters, with all their past, so
+/// they must not be added up.
+const HOST_PREFIX: &[u8] = b"system.";
 
 /// The limits of a [`Receiver`].
 #[derive(Clone, Copy, Debug)]
@@ -187,7 +190,8 @@ impl Receiver {
         now: Now,
         report: &mut Report,
     ) -> Result<(), Reason> {
-        let (owner, ttl) = if metric.kind.is_total() {
+        let is_shared = metric.kind.is_total() && !metric.name.starts_with(HOST_PREFIX);
+        let (owner, ttl) = if is_shared {
             (&source.service_labels, Duration::ZERO)
         } else {
             (&source.sender_labels, self.ttl)

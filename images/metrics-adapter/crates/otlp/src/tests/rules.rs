@@ -40,6 +40,28 @@ fn histogram(start: i64, bounds: &[f64], counts: &[u64]) -> Metric {
 }
 
 #[test]
+fn counters_of_the_host_are_not_added_up() {
+    let mut adapter = Adapter::at(BEGIN);
+    for (instance, start) in [("a", 1), ("b", 2)] {
+        for (end, seconds) in [(10, 5000.0), (20, 5010.0)] {
+            for name in ["system.cpu.time", "systemd.restarts"] {
+                let point = number(&[], time(start), time(end), seconds);
+                adapter.send(instance, counter(name, CUMULATIVE, vec![point]));
+            }
+        }
+    }
+    expect![[r#"
+        system_cpu_time_total{service_instance_id="a",service_name="shop"} 5010
+        system_cpu_time_total{service_instance_id="b",service_name="shop"} 5010
+        systemd_restarts_total{service_name="shop"} 10020
+    "#]]
+    .assert_eq(&adapter.lines("system"));
+
+    adapter.wait(TTL_SECONDS + 2);
+    assert_eq!(adapter.lines("system_"), "");
+}
+
+#[test]
 fn workers_share_a_total_and_keep_their_own_gauges_until_they_expire() {
     let mut adapter = Adapter::at(BEGIN);
     for (instance, start) in [("a", 1), ("b", 2), ("", 3)] {
