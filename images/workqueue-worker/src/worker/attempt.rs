@@ -758,7 +758,7 @@ fn has_errno(error: &anyhow::Error, numbers: &[Errno]) -> bool {
 /// Whether an error comes from the machine and not from the item, such as a full disk, too many processes, or
 /// a blob store that does not respond.
 fn is_of_machine(error: &anyhow::Error) -> bool {
-    if error.downcast_ref::<Unavailable>().is_some() {
+    if error.is::<Unavailable>() || error.is::<bucket::StoreOutage>() {
         return true;
     }
     error.chain().any(|cause| {

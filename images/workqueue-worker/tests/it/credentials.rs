@@ -100,11 +100,10 @@ fn check_outage(failing: Service, status: u16, code: &'static str) {
             status.contains(code) && !status.contains("start a worker")
         },
     );
-    assert!(
-        !submit.log().concat().contains("no worker"),
-        "{:?}",
-        submit.log()
-    );
+    let log = submit.log().concat();
+    for wrong_cause in ["no worker", "os error"] {
+        assert!(!log.contains(wrong_cause), "{log}");
+    }
 
     // A command that runs only once cannot wait for new credentials.
     let mut make = program(&["make", "--config", "pipeline.yaml", "in"]);

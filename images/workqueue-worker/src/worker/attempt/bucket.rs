@@ -4,7 +4,6 @@
 //! the object, so each result is there once. The other rules are those for directories, in [`super::publish`].
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,7 +15,6 @@ use object_store::{Attribute, Attributes, GetResult, ObjectStoreExt, PutMode, Pu
 use parking_lot::Mutex;
 use queue::name::{encoded, hash};
 use queue::pipeline::Spared;
-use rustix::io::Errno;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
 
@@ -43,6 +41,11 @@ pub(super) struct BucketTarget<'a> {
     /// The metadata of new objects.
     origin: Attributes,
 }
+
+/// A failure of the bucket that may pass. The item returns to the queue without the loss of an attempt.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct StoreOutage(String);
 
 // === impl BucketTarget ===
 
@@ -193,8 +196,7 @@ impl<'a> BucketTarget<'a> {
             error.is_transient() || error.is_unauthenticated && self.attempt.executors.is_service
         };
         if error.downcast_ref().is_some_and(may_pass) {
-            // This error of the system returns the item to the queue without the loss of an attempt.
-            return Error::new(io::Error::from(Errno::AGAIN)).context(format!("{failed}: {error}"));
+            return StoreOutage(format!("{failed}: {error}")).into();
         }
         error.context(failed)
     }
