@@ -44,7 +44,7 @@ const ADDED_BY_DOCKER: [&str; 8] = [
     "sys/",
 ];
 const OWNED: &str = "drwxr-xr-x 65532/65532";
-const SHARED: &str = "drwxrwxrwt 65532/65532";
+const SHARED: &str = "drwxrwxrwx 65532/65532";
 /// The directories whose mode and owner a new volume inherits.
 const MOUNT_POINTS: [(&str, &str, &str); 9] = [
     ("container-init", "opt/container-init/", OWNED),
