@@ -102,6 +102,11 @@ fn the_page_works_from_its_first_step_to_its_last() -> Result<()> {
     reader.save_files_of_section(GUIDE, "1.")?;
     reader.run("docker compose up -d")?;
     reader.wait_for("curl -s localhost:8000/prices", "6 None")?;
+    let redis = "docker compose exec -T redis redis-cli";
+    reader.run(&format!(
+        "{redis} set order kept; docker compose down; docker compose up -d"
+    ))?;
+    reader.wait_for(&format!("{redis} get order"), "kept")?;
 
     for section in [COMPLETE_FILE, "Scale behind nginx", "Check all services"] {
         reader.follow_section(GUIDE, section)?;
