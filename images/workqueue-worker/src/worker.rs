@@ -704,9 +704,13 @@ impl Worker {
         self.release(&work.item);
     }
 
-    /// Returns an item to the queue, without the loss of an attempt.
+    /// Returns an item to the queue, without the loss of an attempt. Each return replaces the cause for which the item
+    /// waits, so this one repeats the worker's error.
     fn release(&self, item: &Item) {
-        let report = Report::new(item, Outcome::Released);
+        let report = Report {
+            worker_error: self.error(),
+            ..Report::new(item, Outcome::Released)
+        };
         // If the queue does not get this report, the lease expires.
         drop(self.source.ask(ask::Report(vec![report])));
     }
