@@ -166,8 +166,8 @@ impl Room {
     /// For a save, `state_bytes` is the size of the previous state.
     fn choose(self, purpose: Purpose, state_bytes: u64) -> Place {
         let memory_needed = match purpose {
-            // The size is unknown. This is the most that the disk could take beside a copy that the hook makes there.
-            Purpose::Save => self.disk / 2,
+            // The size is unknown. Half is the most that the disk could take beside a copy that the hook makes there.
+            Purpose::Save => state_bytes.max(self.disk / 2),
             Purpose::Restore => state_bytes,
             Purpose::RestoreIntoProgram => state_bytes.saturating_mul(2),
         };
@@ -199,6 +199,7 @@ mod tests {
             (Save, 0, 8, 8000, Memory),
             (Save, 40, 84, 10, Disk),
             (Save, 0, 84, 10, Disk),
+            (Save, 30, 34, 20, Disk),
             (Save, 40, 30, 10, Memory),
             (Restore, 40, 2000, 8000, Disk),
             (Restore, 10, 29, 50, Memory),
