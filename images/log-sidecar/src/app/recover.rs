@@ -36,6 +36,10 @@ impl Tailer {
                 return;
             }
             attempt += 1;
+            // Stores such as SeaweedFS create a bucket with its first object, so the test must precede the list.
+            if matches!(failure, Failure::Refused { .. }) {
+                let _ = self.store.wait(self.store.fencing());
+            }
             result = self.try_to_recover(known);
         }
         self.store_has_responded();

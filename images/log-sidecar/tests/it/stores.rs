@@ -106,6 +106,25 @@ fn lines_are_saved_once_after_a_start_without_journal_and_store() {
     rig.finish(child, 210);
 }
 
+#[test]
+fn a_store_that_starts_late_creates_its_bucket_with_the_first_object() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_store, port)) = seaweed::share(dir.path()) else {
+        return;
+    };
+    let way = FaultProxy::start(([127, 0, 0, 1], port).into(), |_, _| Fault::Close);
+    let bucket = format!("{}-missing", seaweed::own_bucket());
+    let rig = Rig::s3(&format!("http://{}", way.address), &bucket, "");
+    rig.configure("*.log*");
+    rig.write("a.log", &lines(0..100));
+    let child = rig.start();
+    child.logged("testing the store failed; it is tested again before the first upload");
+
+    way.set_bad(false);
+    child.logged("uploads to the store work again");
+    rig.finish(child, 100);
+}
+
 /// The server accepts any signature, and a proxy removes the conditions from requests.
 #[test]
 fn lines_are_saved_once_in_a_store_that_ignores_conditional_writes() {
