@@ -242,17 +242,19 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
 fn test_manual(steps: &mut Steps) {
     let arguments = [
         "--ignore-default-filter",
-        // The tests of routine operations belong to `gate`, and rely on Docker's names of containers.
+        // The tests of routine operations belong to `gate`.
         "--filterset=test(/^manual::/) - test(/^manual::(breakages::.*|compose_guide|pods)::/)",
     ];
-    let mut nextest = end_to_end::nextest(arguments.map(String::from).into());
-    nextest.run(steps);
+    end_to_end::nextest(arguments.map(String::from).into()).run(steps);
 
     if steps.run("install Podman", setup::for_podman).is_some() {
+        let arguments = [
+            "--ignore-default-filter",
+            // The tests in the modules below `manual` add commands of their own, which only Docker has.
+            r"--filterset=test(/^manual::\w+$/) | test(/^podman::/)",
+        ];
+        let mut nextest = end_to_end::nextest(arguments.map(String::from).into());
         nextest.variables = vec![("TEST_PODMAN", "1".to_owned())];
-        nextest
-            .arguments
-            .push("--filterset=test(/^podman::/)".to_owned());
         nextest.run(steps);
     }
 }
