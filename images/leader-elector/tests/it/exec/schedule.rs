@@ -238,7 +238,10 @@ fn a_stopping_sidecar_ends_the_job_and_its_successor_learns_of_that() {
 fn a_run_that_a_restart_of_the_sidecar_ends_is_failing_although_another_instance_leads() {
     let address = free_address();
     let mut sidecar = start_sidecar(address, &["--ttl=10s"]);
-    let leader = exec(address, &[EACH_SECOND], "echo begin; exec sleep 1000");
+    // The failure stops counting at the next due time, which must come after the next report.
+    let first_second = (Zoned::now().second() + 2) % 30;
+    let schedule = format!("--schedule={first_second}-59/30 * * * * *");
+    let leader = exec(address, &[&schedule], "echo begin; exec sleep 1000");
     printed(&leader, "begin", 1);
     sidecar.signal(Signal::SIGTERM);
     assert!(sidecar.end().success());
