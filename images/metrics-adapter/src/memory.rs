@@ -308,11 +308,12 @@ impl Turn<'_> {
 // === impl Evictions ===
 
 impl Evictions {
-    /// Names the last input, and the limit that it needs.
+    /// Names the last input, and the limit that it needs at least. An input that is dropped while its response arrives
+    /// needs more, because its series have not been counted.
     pub(crate) fn describe_last(&self) -> String {
         let limit_bytes = (self.input_bytes + self.other_bytes) / 3 * 4;
         format!(
-            "{}, which needs at least {} MiB; with the other sources, that takes a limit of {} MiB",
+            "{}, which needs at least {} MiB; with the other sources, that takes a limit of at least {} MiB",
             self.input,
             self.input_bytes.div_ceil(1 << 20),
             limit_bytes.div_ceil(1 << 20),
@@ -399,7 +400,7 @@ mod tests {
         assert_eq!(budget.evictions().count, 2);
         assert_eq!(
             budget.evictions().describe_last(),
-            "16, which needs at least 48 MiB; with the other sources, that takes a limit of 94 MiB"
+            "16, which needs at least 48 MiB; with the other sources, that takes a limit of at least 94 MiB"
         );
 
         budget.set_pushed_bytes(60 << 20);

@@ -248,16 +248,27 @@ fn above_the_memory_limit(app: &Application) {
     assert!(findings.contains("includeObjectNames"), "{findings}");
     assert!(!findings.contains("credentials"), "{findings}");
 
-    // A page is given up before its size is known.
-    if app.input_type != "prometheus" {
-        let (_, rest) = findings.split_once("takes a limit of ").unwrap();
-        let mebibytes: u64 = rest.split(' ').next().unwrap().parse().unwrap();
-        // The named limit has no margin.
-        let page = app
-            .adapter(&inputs, &((mebibytes + 1) << 20).to_string())
-            .metrics();
-        assert_eq!(values(&page, "load_", "").len(), LARGE_SERIES, "{findings}");
-    }
+    let limit = match app.input_type {
+        // A page is given up before its size is known.
+        "prometheus" => return,
+        // The first limit has room for the response. Only then can its series be counted.
+        "jolokia" => {
+            let adapter = app.adapter(&inputs, &named_limit(&findings));
+            assert_eq!(up(&adapter.metrics(), "large"), ["0"]);
+            named_limit(&self::findings(&adapter))
+        }
+        _ => named_limit(&findings),
+    };
+    let page = app.adapter(&inputs, &limit).metrics();
+    let series = values(&page, "load_", "").len();
+    assert_eq!(series, LARGE_SERIES, "with a limit of {limit} bytes");
+}
+
+/// The memory limit that the findings ask for, in bytes. It has no margin, so one mebibyte is added.
+fn named_limit(findings: &str) -> String {
+    let (_, rest) = findings.split_once("takes a limit of at least ").unwrap();
+    let mebibytes: u64 = rest.split(' ').next().unwrap().parse().unwrap();
+    ((mebibytes + 1) << 20).to_string()
 }
 
 fn many_replicas(app: &Application) {
