@@ -34,8 +34,13 @@ fn break_and_check(recipe: &ScatterGather) -> Result<()> {
     assert_eq!(recipe.total("import")?, total);
 
     recipe.compose.control("kill", "leaf-3")?;
-    for (route, status) in [("/search", 502), ("/half", 200), ("/first", 200)] {
-        let coverage = recipe.coverage(route, status)?;
+    // The request ends when a required shard fails, which may be before the other one has responded.
+    let coverage = recipe.coverage("/search", 502)?;
+    let has_responded = coverage.starts_with("total=2, ok=1") && coverage.contains("skipped=0");
+    let is_skipped = coverage.starts_with("total=2, ok=0") && coverage.contains("skipped=1");
+    assert!(has_responded || is_skipped, "/search: {coverage}");
+    for route in ["/half", "/first"] {
+        let coverage = recipe.coverage(route, 200)?;
         assert!(coverage.starts_with("total=2, ok=1"), "{route}: {coverage}");
     }
     let missing = recipe.missing_shard()?;
