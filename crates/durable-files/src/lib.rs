@@ -59,7 +59,7 @@ fn sync_dir_if_possible(dir: &Path) -> io::Result<()> {
 
 fn directory_of(path: &Path) -> &Path {
     match path.parent() {
-        Some(parent) if parent != "" => parent,
+        Some(parent) if !parent.is_empty() => parent,
         _ => Path::new("."),
     }
 }

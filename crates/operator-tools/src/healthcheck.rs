@@ -39,7 +39,6 @@ pub struct Request {
 }
 
 /// Queries the probe and prints the response to standard output. The exit code is 0 for status 200, otherwise 1.
-#[must_use]
 pub fn main(image: &Image, request: &Request) -> ExitCode {
     let (text, code) = match check(image, request) {
         Ok(body) => (body, ExitCode::SUCCESS),

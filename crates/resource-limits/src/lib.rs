@@ -7,3 +7,6 @@
 
 pub mod blocking;
 pub mod huge_pages;
+
+// Every image depends on this crate, so the check also stops a build for Linux with musl.
+use platform_check as _;

@@ -175,7 +175,6 @@ impl fmt::Display for Location {
 
 impl LoadError {
     /// The exit code of the process: 0 after `--help` or `--version`, and 2 after an error.
-    #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Usage(error) if !error.use_stderr() => ExitCode::SUCCESS,
@@ -194,7 +193,6 @@ impl LoadError {
     }
 
     /// Prints help and version to standard output, or an error to standard error, and returns the exit code.
-    #[must_use]
     pub fn report(&self, image: &str) -> ExitCode {
         // If the stream is closed, the exit code must still be the same.
         let _ = match self {

@@ -225,8 +225,10 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
         loop {
             let (event, place) = self.next()?;
             match event {
-                Event::StreamStart | Event::DocumentEnd | Event::DocumentStart(..) => {}
-                Event::StreamEnd => break,
+                Event::StreamStart { .. }
+                | Event::DocumentEnd { .. }
+                | Event::DocumentStart { .. } => {}
+                Event::StreamEnd { .. } => break,
                 _ if root.is_some() => {
                     let found = "a second YAML document";
                     return Err(self.unexpected(place.line, found, "one document a file"));
@@ -249,7 +251,12 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
                     line: span.start.line() as u64,
                     column: span.start.col() as u64 + 1,
                 };
-                if let Event::Scalar(text, ScalarStyle::Plain, ..) = &mut event {
+                if let Event::Scalar {
+                    value: text,
+                    style: ScalarStyle::Plain { .. },
+                    ..
+                } = &mut event
+                {
                     if span.is_empty() {
                         // The parser reports an absent value as `~`, but a `~` that the user wrote may be a password.
                         *text = "".into();
@@ -285,20 +292,26 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
         }
         let known = |tag: Option<&Tag>| tag.is_none_or(Tag::is_yaml_core_schema);
         let (value, anchor) = match event {
-            Event::Scalar(text, style, anchor, tag) if known(tag.as_deref()) => {
-                let plain = style == ScalarStyle::Plain
+            Event::Scalar {
+                value,
+                style,
+                anchor_id,
+                tag,
+                ..
+            } if known(tag.as_deref()) => {
+                let plain = matches!(style, ScalarStyle::Plain { .. })
                     && !tag.is_some_and(|tag| tag.is_yaml_core_schema_tag("str"));
-                let text = text.into_owned();
-                (Value::Scalar { text, plain }, anchor)
+                let text = value.into_owned();
+                (Value::Scalar { text, plain }, anchor_id)
             }
-            Event::SequenceStart(_, anchor, tag) if known(tag.as_deref()) => {
-                (self.list(depth)?, anchor)
+            Event::SequenceStart { anchor_id, tag, .. } if known(tag.as_deref()) => {
+                (self.list(depth)?, anchor_id)
             }
-            Event::MappingStart(_, anchor, tag) if known(tag.as_deref()) => {
-                (self.map(depth)?, anchor)
+            Event::MappingStart { anchor_id, tag, .. } if known(tag.as_deref()) => {
+                (self.map(depth)?, anchor_id)
             }
-            Event::Alias(anchor) => {
-                let node = self.anchors.get(&anchor).cloned().ok_or_else(|| {
+            Event::Alias { anchor_id, .. } => {
+                let node = self.anchors.get(&anchor_id).cloned().ok_or_else(|| {
                     let found = "an alias inside its own anchor";
                     self.unexpected(line, found, "an alias of an earlier value")
                 })?;
@@ -326,7 +339,7 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
         let mut items = Vec::new();
         loop {
             match self.next()? {
-                (Event::SequenceEnd, _) => return Ok(Value::List(items)),
+                (Event::SequenceEnd { .. }, _) => return Ok(Value::List(items)),
                 (event, place) => items.push(self.node(event, place, depth + 1)?),
             }
         }
@@ -338,7 +351,7 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
         let mut merged = Vec::new();
         loop {
             let (event, place) = self.next()?;
-            if matches!(event, Event::MappingEnd) {
+            if matches!(event, Event::MappingEnd { .. }) {
                 break;
             }
             let Place { line, column } = place;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
-use framehop::{CacheNative, FrameAddress, MayAllocateDuringUnwind, Unwinder, UnwinderNative};
+use framehop::{CacheNative, FrameAddress, UnwinderNative};
 
 use crate::modules::{self, Mapping};
 use crate::registers::{self, Registers, SYSTEM_CALL, Stopped};
@@ -22,8 +22,8 @@ pub(crate) struct Process {
     pid: u32,
     memory: File,
     mappings: Vec<Mapping>,
-    unwinder: UnwinderNative<Vec<u8>, MayAllocateDuringUnwind>,
-    cache: CacheNative<MayAllocateDuringUnwind>,
+    unwinder: UnwinderNative<Vec<u8>>,
+    cache: CacheNative,
 }
 
 /// An address in each function on a stack, the innermost first.
@@ -127,7 +127,7 @@ impl Process {
             let step =
                 self.unwinder
                     .unwind_frame(frame, &mut registers, &mut self.cache, &mut read);
-            match step.map(|caller| caller.and_then(FrameAddress::from_return_address)) {
+            match step {
                 Ok(Some(caller)) if is_code(&self.mappings, caller.address()) => {
                     frame = caller;
                     trace.addresses.push(caller.address_for_lookup());

@@ -13,7 +13,7 @@ pub fn rfc3339(time: SystemTime) -> String {
     } else {
         Timestamp::MAX
     };
-    // A `Timestamp` has no time zone. A `Zoned` would link the table of time zones into every image.
+    // A `Timestamp` has no time zone. A `ZonedDateTime` would link the table of time zones into every image.
     format!("{:.3}", Timestamp::try_from(time).unwrap_or(limit))
 }
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -100,7 +99,7 @@ fn identity(cert: &Pem, key: &Pem) -> Result<Identity, FileError> {
     let private_key = PrivateKeyDer::from_pem_slice(&key.bytes)
         .map_err(|_| key.error("has no private key in PEM format without a passphrase"))?;
 
-    let provider = ring::default_provider();
+    let provider = crate::crypto_provider();
     if let Err(error) = CertifiedKey::from_der(chain.clone(), private_key.clone_key(), &provider) {
         let reason = match error {
             rustls::Error::InconsistentKeys(_) => "the key belongs to another certificate".into(),

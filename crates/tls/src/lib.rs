@@ -115,15 +115,25 @@ impl Setup {
     fn provider(&self) -> Arc<CryptoProvider> {
         Arc::new(CryptoProvider {
             cipher_suites: self.cipher_suites.clone(),
-            ..ring::default_provider()
+            ..crypto_provider()
         })
     }
+}
+
+/// The cryptography of all TLS connections.
+#[must_use]
+#[expect(
+    deprecated,
+    reason = "ring lacks a post-quantum key exchange; see docs/contributing/design-decisions.md"
+)]
+pub fn crypto_provider() -> CryptoProvider {
+    ring::default_provider()
 }
 
 /// Chooses `ring` for libraries that make their own configurations, such as `reqwest` and `kube`.
 pub fn install_provider() {
     // This fails only if the process has a provider already, which can be used too.
-    let _ = ring::default_provider().install_default();
+    let _ = crypto_provider().install_default();
 }
 
 /// Builds a trust store from CA certificates. Certificates that `rustls` cannot read are left out.

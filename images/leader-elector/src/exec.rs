@@ -23,7 +23,6 @@ mod state_file;
 pub(crate) mod supervisor;
 mod term;
 
-use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::process::ExitCode;
@@ -117,7 +116,7 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
         let result = tokio::select! {
             biased;
             result = campaign(config, &arbiter, pause, &mut signals, &mut network) => result?,
-            never = stand_by(sidecar, job.as_mut(), state_of_newcomer.take()) => match never {},
+            never = stand_by(sidecar, job.as_mut(), state_of_newcomer.take()) => never,
         };
         let leadership = match result {
             ControlFlow::Continue(leadership) => leadership,
@@ -136,7 +135,7 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
         };
         let outcome = tokio::select! {
             outcome = work => outcome,
-            never = leadership.keep() => match never {},
+            never = leadership.keep() => never,
         };
         if matches!(outcome, Ok(Outcome::Lost | Outcome::Ended(0))) {
             state.set_role(Role::Waiting);
@@ -215,9 +214,9 @@ async fn stand_by(
     sidecar: Option<&Sidecar<'_>>,
     job: Option<&mut Job<'_>>,
     state_of_newcomer: Option<&PublishedState>,
-) -> Infallible {
+) -> ! {
     match (sidecar, job, state_of_newcomer) {
-        (Some(sidecar), Some(job), state) => return job.stand_by(sidecar, state).await,
+        (Some(sidecar), Some(job), state) => job.stand_by(sidecar, state).await,
         (Some(sidecar), None, Some(state)) => {
             LeaderWatch::default().wait_for_renewal(sidecar).await;
             living_leader::announce(state);

@@ -1,6 +1,5 @@
 //! The due times of a cron expression, with the meaning that it has in Debian's cron.
 
-mod local_time;
 pub(crate) mod planner;
 
 use std::fmt;
@@ -9,9 +8,7 @@ use croner::Cron;
 use croner::errors::CronError;
 use croner::parser::{CronParser, FixedTimeRule};
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
-
-use local_time::LocalTime;
+use jiff::{Timestamp, ZonedDateTime};
 
 /// Noon on 1 January and 1 July 2030, at which a zone has its standard and its daylight saving time.
 const SEASONS: [Timestamp; 2] = [
@@ -80,14 +77,14 @@ impl Schedule {
     #[must_use]
     pub fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
         let whole_second = Timestamp::from_second(time.as_second()).ok()?;
-        let start = LocalTime(self.local(whole_second));
+        let start = self.local(whole_second);
         let next = self.cron.find_next_occurrence(&start, false).ok()?;
-        Some(next.0.timestamp())
+        Some(next.timestamp())
     }
 
     /// A time in the zone of this schedule.
-    pub(crate) fn local(&self, time: Timestamp) -> Zoned {
-        time.to_zoned(self.zone.clone())
+    pub(crate) fn local(&self, time: Timestamp) -> ZonedDateTime {
+        time.to_zoned_datetime(self.zone.clone())
     }
 }
 

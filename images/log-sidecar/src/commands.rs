@@ -20,7 +20,6 @@ mod verify;
 mod walk;
 mod window;
 
-use std::convert::Infallible;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
@@ -141,7 +140,7 @@ fn with_store(
     let result = runtime.block_on(async {
         tokio::select! {
             result = work(&command) => result,
-            never = report_silence(&counters) => match never {},
+            never = report_silence(&counters) => never,
         }
     });
     exit_code(result)
@@ -224,7 +223,7 @@ fn missing_store_dir(config: &Config) -> Option<&str> {
 }
 
 /// Prints one notice when the store stops responding. Never returns.
-async fn report_silence(counters: &Counters) -> Infallible {
+async fn report_silence(counters: &Counters) -> ! {
     while counters.silent_for().is_zero() {
         tokio::time::sleep(SILENCE_POLL_INTERVAL).await;
     }

@@ -5,7 +5,6 @@
 mod body;
 mod reply;
 
-use std::convert::Infallible;
 use std::io::{self, Cursor};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -157,7 +156,7 @@ impl OtlpServer {
                     server.count_refusal(port, refusal);
                 }
                 drop(busy);
-                Ok::<_, Infallible>(protocol.reply(result))
+                Ok::<_, !>(protocol.reply(result))
             }
         });
 

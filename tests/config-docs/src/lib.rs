@@ -6,11 +6,6 @@
 //!
 //! `tests/example-image` writes the tables that all images share, with [`management_page()`].
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test that cannot go on should stop there"
-)]
-
 mod file;
 mod flags;
 mod management_page;

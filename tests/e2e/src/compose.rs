@@ -344,10 +344,6 @@ impl Compose {
 }
 
 impl Drop for Compose {
-    #[expect(
-        clippy::print_stderr,
-        reason = "the logs of a failed test are gone with its containers"
-    )]
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("logs of {}:\n{}", self.project, self.logs());

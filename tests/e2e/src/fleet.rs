@@ -207,10 +207,6 @@ pub(crate) fn leading_token(election: &Value) -> Option<u64> {
 }
 
 impl Drop for Containers {
-    #[expect(
-        clippy::print_stderr,
-        reason = "the user may have to remove the network"
-    )]
     fn drop(&mut self) {
         for member in 0..self.count {
             let container = self.container(member);

@@ -4,12 +4,6 @@
 //! This crate depends on no image. Each image describes itself to [`mod@conformance`] in its file
 //! `tests/it/management.rs`, and so gets every shared test that is added later.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test that cannot go on should stop there"
-)]
-#![expect(clippy::print_stdout, reason = "a test prints what replays it")]
-
 pub mod binaries;
 pub mod cache;
 pub mod child;

@@ -233,11 +233,11 @@ fn address_in(description: &Reply) -> Option<Address> {
 
 /// Returns a field of a Sentinel's reply about a server, or an empty value if the field is missing.
 fn field<'a>(description: &'a Reply, name: &str) -> &'a str {
-    description
-        .items()
-        .chunks_exact(2)
-        .find(|pair| pair[0].text() == name)
-        .map_or("", |pair| pair[1].text())
+    let (pairs, _) = description.items().as_chunks();
+    pairs
+        .iter()
+        .find(|[key, _]| key.text() == name)
+        .map_or("", |[_, value]| value.text())
 }
 
 /// Connects to a Sentinel and sends the first commands.

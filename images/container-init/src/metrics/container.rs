@@ -59,7 +59,8 @@ fn read_network(families: &mut Families) {
             .split_whitespace()
             .filter_map(|it| it.parse().ok())
             .collect();
-        for (direction, counters) in ["in", "out"].into_iter().zip(counters.chunks_exact(8)) {
+        let (directions, _) = counters.as_chunks::<8>();
+        for (direction, counters) in ["in", "out"].into_iter().zip(directions) {
             bytes.push(([name.trim(), direction], counters[0]));
             lost.push(([name.trim(), direction], counters[2] + counters[3]));
         }

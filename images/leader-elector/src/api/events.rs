@@ -1,7 +1,6 @@
 //! Streams of server-sent events. The next event is chosen when the client can receive it, so a
 //! slow client gets fewer events, and delays no other client.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -33,7 +32,7 @@ impl Source {
     pub(super) fn into_body(self, busy: Option<Busy>) -> Body {
         Body::from_stream(unfold((self, busy), |(mut source, busy)| async move {
             let bytes = source.next().await?;
-            Some((Ok::<_, Infallible>(bytes), (source, busy)))
+            Some((Ok::<_, !>(bytes), (source, busy)))
         }))
     }
 

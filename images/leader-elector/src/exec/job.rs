@@ -2,7 +2,6 @@
 
 mod history;
 
-use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -65,7 +64,7 @@ impl<'c> Job<'c> {
         &mut self,
         sidecar: &Sidecar<'_>,
         state_of_newcomer: Option<&PublishedState>,
-    ) -> Infallible {
+    ) -> ! {
         tokio::select! {
             never = keep_reporting(self.history.subscribe(), Some(sidecar)) => never,
             never = self.follow(sidecar, state_of_newcomer) => never,
@@ -77,7 +76,7 @@ impl<'c> Job<'c> {
         &mut self,
         sidecar: &Sidecar<'_>,
         mut state_of_newcomer: Option<&PublishedState>,
-    ) -> Infallible {
+    ) -> ! {
         let mut logged_reasons = LoggedReasons::default();
         loop {
             let watched_since = Timestamp::now();
@@ -114,7 +113,7 @@ impl<'c> Job<'c> {
         tokio::select! {
             biased;
             outcome = working => outcome,
-            never = reporting => match never {},
+            never = reporting => never,
         }
     }
 
@@ -232,7 +231,7 @@ impl<'c> Job<'c> {
             Ok(term) => tokio::select! {
                 biased;
                 outcome = term.run(leadership, signals, network) => outcome?,
-                never = self.keep_skipping(leadership, SkipReason::Running) => match never {},
+                never = self.keep_skipping(leadership, SkipReason::Running) => never,
             },
             // The container may have run out of processes or memory for a moment.
             Err(error) => Outcome::NotStarted(StartFailure::of_supervisor(&error)),
@@ -273,18 +272,14 @@ impl<'c> Job<'c> {
             tokio::select! {
                 () = sleep(time_left) => {}
                 exit_code = signals.next_stop() => outcome = Outcome::Ended(exit_code?),
-                never = self.keep_skipping(leadership, SkipReason::Stopping) => match never {},
+                never = self.keep_skipping(leadership, SkipReason::Stopping) => never,
             }
         }
         self.skip(leadership, SkipReason::Stopping);
         Ok(outcome)
     }
 
-    async fn keep_skipping(
-        &mut self,
-        leadership: &Leadership<'_>,
-        reason: SkipReason,
-    ) -> Infallible {
+    async fn keep_skipping(&mut self, leadership: &Leadership<'_>, reason: SkipReason) -> ! {
         loop {
             self.sleep_until_due().await;
             self.skip(leadership, reason);
@@ -339,11 +334,11 @@ fn validity(leadership: &Leadership<'_>) -> Option<Validity> {
 async fn keep_reporting(
     mut history: watch::Receiver<History<'_>>,
     sidecar: Option<&Sidecar<'_>>,
-) -> Infallible {
+) -> ! {
     loop {
         let request = sidecar.and_then(|it| report_request(&history.borrow_and_update(), it));
         let Some(request) = request else {
-            return std::future::pending().await;
+            std::future::pending::<!>().await
         };
         let pause = match request.send().await {
             Ok(_) => REPORT_INTERVAL,

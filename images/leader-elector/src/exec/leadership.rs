@@ -1,6 +1,5 @@
 //! One period in which this instance leads, by a lease or by the lock.
 
-use std::convert::Infallible;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
@@ -92,7 +91,7 @@ impl<'a> Leadership<'a> {
     }
 
     /// Renews the lease, or watches the locked directory. This must be polled for as long as this instance leads.
-    pub(super) async fn keep(&self) -> Infallible {
+    pub(super) async fn keep(&self) -> ! {
         match &self.basis {
             Basis::Lease(sidecar, lease) => self.renew_until_lost(sidecar, lease).await,
             Basis::Lock(lock) => {

@@ -4,7 +4,7 @@ use super::*;
 
 /// The next due times after `start`, in local time.
 fn due_times(text: &str, start: &str, count: usize) -> Vec<String> {
-    let start: Zoned = start.parse().unwrap();
+    let start: ZonedDateTime = start.parse().unwrap();
     let schedule = Schedule::parse(text, start.time_zone().clone()).unwrap();
     std::iter::successors(Some(start.timestamp()), |time| schedule.next_after(*time))
         .skip(1)

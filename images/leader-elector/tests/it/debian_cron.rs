@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use jiff::{ToSpan, Zoned};
+use jiff::{ToSpan, ZonedDateTime};
 use leader_elector::schedule::Schedule;
 use testing::wait::until;
 use testing::{Child, needs, process_tree};
@@ -16,7 +16,7 @@ const START_CRON: &str = r#"
 "#;
 
 /// Runs cron from `start` until `end`, and compares how often each schedule is due. None may be due soon after `end`.
-fn compare(schedules: &[&str], start: &Zoned, end: &Zoned, speed: u32) {
+fn compare(schedules: &[&str], start: &ZonedDateTime, end: &ZonedDateTime, speed: u32) {
     needs::program("cron");
     needs::program("faketime");
     needs::namespaces(&["--mount", "--pid", "--fork"]);
@@ -99,7 +99,7 @@ fn days_are_counted_alike() {
         "@daily",
         "@midnight",
     ];
-    let first: Zoned = "2026-12-31T23:59[Europe/Berlin]".parse().unwrap();
+    let first: ZonedDateTime = "2026-12-31T23:59[Europe/Berlin]".parse().unwrap();
     for day in 0..45 {
         let start = &first + day.days();
         compare(&schedules, &start, &(&start + 2.minutes()), 60);
@@ -122,7 +122,7 @@ fn the_changes_of_daylight_saving_time_are_treated_alike() {
     for day in ["2027-03-28", "2027-10-31"] {
         let [start, end] = ["01:45", "03:01"].map(|time| {
             format!("{day}T{time}[Europe/Berlin]")
-                .parse::<Zoned>()
+                .parse::<ZonedDateTime>()
                 .unwrap()
         });
         compare(&schedules, &start, &end, 240);

@@ -55,8 +55,8 @@ fn each_block_and_recipe_sets_a_long_ttl_or_is_a_demonstration() {
     let mut setups = Vec::new();
     for (path, page) in files(&["docs", "images/leader-elector/README.md"], "md") {
         let parts: Vec<&str> = page.split("```").collect();
-        for pair in parts.chunks_exact(2) {
-            setups.push((path.clone(), pair[1].to_owned(), pair[0].to_owned()));
+        for &[text, code] in parts.as_chunks().0 {
+            setups.push((path.clone(), code.to_owned(), text.to_owned()));
         }
     }
     let recipes = [

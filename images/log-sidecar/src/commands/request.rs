@@ -64,7 +64,7 @@ impl<'a> Request<'a> {
             None if format == TimeFormat::Rfc3339 => TimeZone::UTC,
             None => TimeZone::system(),
         };
-        let now = Timestamp::now().to_zoned(zone.clone());
+        let now = Timestamp::now().to_zoned_datetime(zone.clone());
 
         let since = args.since.as_ref();
         let until = args.until.as_ref();

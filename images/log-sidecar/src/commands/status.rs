@@ -116,7 +116,6 @@ pub(super) async fn status(args: &CommonArgs, config: &Config) -> Result<bool> {
 
 /// Lists the files that would be saved, and those that cannot be read. Unreadable files do not make the
 /// configuration invalid, because their permissions may change.
-#[must_use]
 /// With an `equivalent_file`, the output is that file, and the report becomes its comments.
 pub(crate) fn check(config: &Config, equivalent_file: Option<String>) -> ExitCode {
     for warning in &config.warnings {

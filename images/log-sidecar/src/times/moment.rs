@@ -3,7 +3,7 @@
 use anyhow::anyhow;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
-use jiff::{Span, Timestamp, ToSpan, Zoned};
+use jiff::{Span, Timestamp, ToSpan, ZonedDateTime};
 use management::duration;
 
 use super::stamp::{Context, Stamp, Twice, from_epoch, stamps};
@@ -57,7 +57,7 @@ impl TimeArg {
                 latest: now,
                 previous: None,
             }),
-            _ => self.resolve(&now.to_zoned(zone.clone())).ok(),
+            _ => self.resolve(&now.to_zoned_datetime(zone.clone())).ok(),
         }
     }
 
@@ -74,9 +74,9 @@ impl TimeArg {
     ///
     /// # Errors
     /// The time is too long ago, or too far away.
-    pub(crate) fn resolve(&self, now: &Zoned) -> Result<Timestamp, jiff::Error> {
+    pub(crate) fn resolve(&self, now: &ZonedDateTime) -> Result<Timestamp, jiff::Error> {
         let zone = now.time_zone();
-        let midnight = |date: Date| Ok(date.to_zoned(zone.clone())?.timestamp());
+        let midnight = |date: Date| Ok(date.to_zoned_datetime(zone.clone())?.timestamp());
         match self {
             Self::Ago(span) => Ok(now.checked_sub(*span)?.timestamp()),
             Self::Day(days) => midnight(now.date().checked_add(days.days())?),

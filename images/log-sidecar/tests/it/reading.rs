@@ -42,7 +42,7 @@ pub(crate) fn errors(output: &Output) -> String {
 fn minutes_ago(minutes: i64, offset_minutes: i32, format: &str) -> String {
     let time = Timestamp::now() - SignedDuration::from_mins(minutes);
     let zone = TimeZone::fixed(Offset::from_seconds(offset_minutes * 60).unwrap());
-    time.to_zoned(zone).strftime(format).to_string()
+    time.to_zoned_datetime(zone).strftime(format).to_string()
 }
 
 #[test]

@@ -54,7 +54,7 @@ impl RecvBatch {
     /// # Errors
     /// An error of the system call. [`Errno::EAGAIN`] means that the socket is empty.
     pub(super) fn receive(&mut self, fd: RawFd) -> Result<Received, Errno> {
-        let mut buffers = self.buffers.chunks_exact_mut(STRIDE);
+        let mut buffers = self.buffers.as_chunks_mut::<STRIDE>().0.iter_mut();
         let mut slices: [[IoSliceMut<'_>; 1]; BATCH] = std::array::from_fn(|_| {
             let buffer = buffers.next().expect("there is a buffer for each datagram");
             [IoSliceMut::new(&mut buffer[..DATAGRAM_BYTES_MAX])]

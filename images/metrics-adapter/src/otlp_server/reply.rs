@@ -1,7 +1,5 @@
 //! Writes the result of a request in the client's protocol.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Empty, Full};
@@ -15,7 +13,7 @@ use crate::ingest::PointsError;
 const PROTOBUF: &str = "application/x-protobuf";
 const GRPC: &str = "application/grpc";
 
-type Reply = Response<BoxBody<Bytes, Infallible>>;
+type Reply = Response<BoxBody<Bytes, !>>;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Protocol {
@@ -193,7 +191,7 @@ fn grpc_status(code: Code) -> HeaderMap {
     headers
 }
 
-fn with_type(content_type: &'static str, body: BoxBody<Bytes, Infallible>) -> Reply {
+fn with_type(content_type: &'static str, body: BoxBody<Bytes, !>) -> Reply {
     let mut reply = Response::new(body);
     reply
         .headers_mut()

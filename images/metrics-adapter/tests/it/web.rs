@@ -414,7 +414,7 @@ fn the_page_is_served_over_mutual_tls() {
     file("own.yml", text);
     let adapter = Adapter::own(&dir.path().join("own.yml"));
     let ask = |shows: bool| -> std::io::Result<u8> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(tls::crypto_provider());
         let mut roots = rustls::RootCertStore::empty();
         roots.add(own.cert.der().clone()).unwrap();
         let builder = rustls::ClientConfig::builder_with_provider(provider)

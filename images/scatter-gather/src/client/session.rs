@@ -84,6 +84,10 @@ impl Session {
     }
 
     /// Sends a request, and waits for the head of the response. The error has the request if it was not sent.
+    #[expect(
+        clippy::result_large_err,
+        reason = "hyper returns an unsent request in its error"
+    )]
     pub(super) fn send(
         &mut self,
         request: Request<Body>,

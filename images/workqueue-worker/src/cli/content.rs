@@ -1,7 +1,5 @@
 //! Brings the content of inputs to the queue: small texts in the request, others as blobs.
 
-use std::convert::Infallible;
-
 use anyhow::{Context, Result};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use queue::call::Payload;
@@ -53,12 +51,12 @@ impl Submitter {
         let dir = format!("{SUBMITTED}{unique_name}");
         tokio::select! {
             contents = self.store_all(inputs, &dir) => contents,
-            never = self.keep_blobs(&dir) => match never {},
+            never = self.keep_blobs(&dir) => never,
         }
     }
 
     /// Keeps garbage collection from removing the blobs in a directory, although no item names them yet.
-    async fn keep_blobs(&self, dir: &str) -> Infallible {
+    async fn keep_blobs(&self, dir: &str) -> ! {
         let interval = management::for_tests::fixed_time("KEEP_BLOBS_EVERY", BLOB_AGE / 6);
         loop {
             sleep(interval).await;

@@ -553,7 +553,7 @@ async fn events(State(api): State<Arc<Api>>, headers: HeaderMap) -> Response {
         } else {
             json!(api.broker.statistics().status)
         };
-        let event = Ok::<_, std::convert::Infallible>(format!("data: {status}\n\n"));
+        let event = Ok::<_, !>(format!("data: {status}\n\n"));
         Some((event, (api, headers, transactions)))
     };
     let kind = [(header::CONTENT_TYPE, "text/event-stream")];

@@ -238,7 +238,6 @@ impl Namespace {
         })
     }
 
-    #[expect(clippy::print_stdout, reason = "the output of a test that has failed")]
     pub(super) fn print_events_and_logs(&self) {
         let print = |arguments: &[&str]| {
             let text = self

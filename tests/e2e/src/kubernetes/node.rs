@@ -146,7 +146,6 @@ impl Started {
 }
 
 impl Drop for Started {
-    #[expect(clippy::print_stderr, reason = "a destructor cannot return an error")]
     fn drop(&mut self) {
         let errors = self.stop();
         if !errors.is_empty() {

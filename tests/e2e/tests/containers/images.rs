@@ -1,15 +1,6 @@
 //! Runs the `docker run` commands of each image's README, with little memory and as different
 //! users, and stops the containers.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "the tests report how long stopping took, and do not check it"
-)]
-#![expect(
-    clippy::print_stderr,
-    reason = "the user may have to remove a container"
-)]
-
 use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};

@@ -3,8 +3,6 @@
 //! The usual input is that of the benchmarks in `docs/benchmarks.md`. These tests need optimised images, so
 //! `cargo xtask soak` runs them, and the nextest profile `e2e` leaves them out.
 
-#![expect(clippy::print_stdout, reason = "the tests report their peak memory")]
-
 mod ambassador_proxy;
 mod container_init;
 mod leader_elector;

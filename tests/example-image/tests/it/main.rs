@@ -1,10 +1,5 @@
 //! Tests the management interface from outside: through its ports, and with the example image as a process.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test that cannot go on should stop there"
-)]
-
 mod config;
 mod conformance;
 mod ctl;

@@ -339,7 +339,7 @@ impl PoolHealth {
         if !self.has_health_checks {
             let _ = self
                 .next_return_ms
-                .fetch_update(SeqCst, SeqCst, |next_ms| Some(earlier(next_ms, until_ms)));
+                .try_update(SeqCst, SeqCst, |next_ms| Some(earlier(next_ms, until_ms)));
         }
         self.epoch.fetch_add(1, SeqCst);
         true

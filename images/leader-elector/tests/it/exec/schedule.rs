@@ -1,6 +1,6 @@
 //! `exec --schedule` with one sidecar: its runs, its stop, and how failures show.
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use serde_json::Value;
 
 use super::probe::passes;
@@ -26,7 +26,7 @@ pub(super) fn events(exec: &Child, message: &str) -> Vec<Value> {
     events.filter(|event| event["message"] == message).collect()
 }
 
-fn time(field: &Value) -> Zoned {
+fn time(field: &Value) -> ZonedDateTime {
     field.as_str().unwrap().parse().unwrap()
 }
 
@@ -239,7 +239,7 @@ fn a_run_that_a_restart_of_the_sidecar_ends_is_failing_although_another_instance
     let address = free_address();
     let mut sidecar = start_sidecar(address, &["--ttl=10s"]);
     // The failure stops counting at the next due time, which must come after the next report.
-    let first_second = (Zoned::now().second() + 2) % 30;
+    let first_second = (ZonedDateTime::now().second() + 2) % 30;
     let schedule = format!("--schedule={first_second}-59/30 * * * * *");
     let leader = exec(address, &[&schedule], "echo begin; exec sleep 1000");
     printed(&leader, "begin", 1);

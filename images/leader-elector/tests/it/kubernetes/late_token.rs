@@ -18,10 +18,11 @@ const ACCOUNT: &str = "secrets/kubernetes.io/serviceaccount";
 
 /// Serves the API server with TLS. Returns the port and the certificate.
 fn serve_tls(server: &ApiServer) -> (u16, String) {
-    tls::install_provider();
     let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
-    let config = ServerConfig::builder()
+    let config = ServerConfig::builder_with_provider(tls::crypto_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_no_client_auth()
         .with_single_cert(vec![identity.cert.der().clone()], key);
     let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));

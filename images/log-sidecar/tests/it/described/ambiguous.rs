@@ -84,7 +84,7 @@ fn windows_are_complete_through_rotations_quiet_times_and_the_end_of_summer_time
             rig.write(&file, &line);
             File::open(rig.logs().join(file))
                 .unwrap()
-                .set_modified(at(minute).into())
+                .set_modified(at(minute).try_into().unwrap())
                 .unwrap();
             records.push((time, line));
         }

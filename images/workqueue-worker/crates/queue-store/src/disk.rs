@@ -133,8 +133,8 @@ impl Disk {
         let database = open_file(&state.path.join(DATABASE_FILE))?;
         discard_unfinished(&database)?;
         let log = open_file(&state.path.join(LOG_FILE))?;
-        let database = FileBackend::new(database)?;
-        self.open = Self::over(database, FileBackend::new(log)?, LOG_BYTES_MAX)?.open;
+        let database = FileBackend::new(database);
+        self.open = Self::over(database, FileBackend::new(log), LOG_BYTES_MAX)?.open;
         Ok(())
     }
 

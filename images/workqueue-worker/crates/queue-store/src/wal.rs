@@ -9,6 +9,8 @@
 //! the value. All numbers are big-endian. Each generation begins with an entry without changes. It shows
 //! whether the log is missing, or belongs to another database.
 
+use std::io;
+
 use anyhow::{Result, ensure};
 use flate2::Crc;
 use redb::StorageBackend;
@@ -21,6 +23,7 @@ const REMOVED: u32 = u32::MAX;
 
 /// The open log.
 pub(crate) struct Wal {
+    /// Its errors are converted to `io::Error`, because a `BackendError` would name its cause twice.
     file: Box<dyn StorageBackend>,
     /// Largest size of the file.
     bytes_max: usize,
@@ -85,7 +88,7 @@ impl Wal {
 
     /// Whether the file has no entries, because it is new or the first start was interrupted.
     pub(crate) fn is_new(&self) -> Result<bool> {
-        Ok(self.file.len()? <= HEADER_BYTES as u64)
+        Ok(self.file_bytes()? <= HEADER_BYTES as u64)
     }
 
     /// Calls `change` for all changes of the generation, in their order. Returns false if the file does not
@@ -94,8 +97,8 @@ impl Wal {
         &mut self,
         mut change: impl FnMut(&[u8], Option<&[u8]>) -> Result<()>,
     ) -> Result<bool> {
-        let mut bytes = vec![0; usize::try_from(self.file.len()?)?];
-        self.file.read(0, &mut bytes)?;
+        let mut bytes = vec![0; usize::try_from(self.file_bytes()?)?];
+        self.file.read(0, &mut bytes).map_err(io::Error::from)?;
         let mut rest = bytes.as_slice();
         while let Some(mut changes) = next_entry(&mut rest, self.generation) {
             while let Some((key, value)) = next_change(&mut changes) {
@@ -143,13 +146,19 @@ impl Wal {
         Ok(fits)
     }
 
+    fn file_bytes(&self) -> io::Result<u64> {
+        Ok(self.file.len()?)
+    }
+
     fn write(&mut self, Changes(mut entry): Changes) -> Result<()> {
         let (header, changes) = entry.split_at_mut(HEADER_BYTES);
         header[..8].copy_from_slice(&self.generation.to_be_bytes());
         header[8..12].copy_from_slice(&u32::try_from(changes.len())?.to_be_bytes());
         header[12..].copy_from_slice(&checksum(changes).to_be_bytes());
-        self.file.write(self.end as u64, &entry)?;
-        self.file.sync_data()?;
+        self.file
+            .write(self.end as u64, &entry)
+            .map_err(io::Error::from)?;
+        self.file.sync_data().map_err(io::Error::from)?;
         self.end += entry.len();
         Ok(())
     }

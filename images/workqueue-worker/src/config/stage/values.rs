@@ -23,7 +23,7 @@ pub(super) enum CommandValue {
     Text(NotAList),
 }
 
-scalar!(pub(super) NotAList(std::convert::Infallible), |text| Err(Expected(as_list(text))));
+scalar!(pub(super) NotAList(!), |text| Err(Expected(as_list(text))));
 scalar!(pub(super) ConditionValue(Condition), CONDITION, parse_condition);
 scalar!(pub(super) PropertyValue(Property), PROPERTY, parse_property);
 scalar!(pub(super) Url(String), URL, |text| http_url(text).ok());

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::Record;
 use super::cells::{Cells, Dialect, Quoting};
 
-const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const DELIMITERS: [u8; 4] = *b",;\t|";
 
 /// Reads the value of `--delimiter`.
 pub(super) fn parse_delimiter(text: &str) -> Result<u8> {

@@ -227,7 +227,6 @@ async fn abort(mut parts: Box<dyn MultipartUpload>, object: Key) {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use futures_util::stream;
 
@@ -251,7 +250,7 @@ mod tests {
             let text: Vec<u8> = (0..95).collect();
             let chunks: Vec<_> = text.chunks(chunk).map(Bytes::copy_from_slice).collect();
             let mut parts = Parts {
-                content: stream::iter(chunks.into_iter().map(Ok::<_, Infallible>)),
+                content: stream::iter(chunks.into_iter().map(Ok::<_, !>)),
                 part_bytes: 10,
                 rest: Bytes::new(),
                 share: BUFFERS.take(Sender::Local, 10).await,

@@ -2,11 +2,6 @@
 //!
 //! `cargo xtask soak` runs this test, and the nextest profile `e2e` leaves it out. `CHAOS_SECONDS` sets its duration.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "the test reports its faults and counts"
-)]
-
 mod faults;
 mod load;
 

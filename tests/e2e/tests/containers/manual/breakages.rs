@@ -3,11 +3,6 @@
 //! The modules that are named after images are the rows of the table of routine operations. Each test is a cell, and its
 //! name begins with the operation.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "the output of a cell is its row of the table, and explains a failure"
-)]
-
 mod ambassador_proxy;
 mod container_init;
 mod deployment;

@@ -170,7 +170,7 @@ impl Budget {
     #[cold]
     fn borrow(&mut self, bytes: usize) {
         let take = |available: usize| (available > 0).then(|| available.saturating_sub(bytes));
-        if let Ok(available) = self.reserve.fetch_update(Relaxed, Relaxed, take) {
+        if let Ok(available) = self.reserve.try_update(Relaxed, Relaxed, take) {
             self.limit += available.min(bytes);
             self.lower_shedding_mark();
         }

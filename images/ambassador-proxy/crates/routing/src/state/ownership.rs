@@ -55,7 +55,7 @@ impl Permit {
         let count = &pool.plan.health.own_connections;
         let count_max = pool.plan.conf.own_connections;
         let add_one = |count| (count < count_max).then_some(count + 1);
-        match count.fetch_update(Relaxed, Relaxed, add_one) {
+        match count.try_update(Relaxed, Relaxed, add_one) {
             Ok(_) => Ok(Permit(Arc::clone(count))),
             Err(_) => {
                 let remedy = Remedy::OwnConnections(count_max);

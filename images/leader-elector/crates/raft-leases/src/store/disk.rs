@@ -75,8 +75,7 @@ impl DiskStore {
             .truncate(false)
             .mode(0o600);
         let file = options.open(directory.join(FILE)).with_context(context)?;
-        let backend = FileBackend::new(file).with_context(context)?;
-        let store = Self::with_backend(backend).with_context(context)?;
+        let store = Self::with_backend(FileBackend::new(file)).with_context(context)?;
         // After a crash, a new file is found only if its directory was synced too.
         File::open(directory)
             .and_then(|directory| directory.sync_all())

@@ -458,9 +458,7 @@ fn errors_name_missing_tls_and_an_unknown_advertised_host() {
 fn a_password_meant_for_tls_is_not_sent_without() {
     let fake = Fake::start(|_| Action::Void);
     let mut target = fake.target();
-    let untrusting = rustls::ClientConfig::builder_with_provider(
-        rustls::crypto::ring::default_provider().into(),
-    );
+    let untrusting = rustls::ClientConfig::builder_with_provider(tls::crypto_provider().into());
     let untrusting = untrusting.with_safe_default_protocol_versions().unwrap();
     let untrusting = untrusting.with_root_certificates(rustls::RootCertStore::empty());
     target.tls = Some(untrusting.with_no_client_auth().into());

@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use durable_files::sync_dir;
 use redb::backends::FileBackend;
-use redb::{Builder, ReadableTable, StorageBackend};
+use redb::{BackendError, Builder, ReadableTable, StorageBackend};
 
 use super::{
     CACHE_BYTES, Disk, LOG_BYTES_MAX, META, OpenFiles, Recent, begin, check_format, open_file,
@@ -37,7 +37,7 @@ impl Disk {
         // The last copy may still be open, so its file is not written again.
         ignore_missing(fs::remove_file(&path)).with_context(open_failed)?;
         let file = open_file(&path).with_context(open_failed)?;
-        let records = FileBackend::new(file).with_context(open_failed)?;
+        let records = FileBackend::new(file);
         Self::over(Unsynced(records), Discarded, LOG_BYTES_MAX).with_context(open_failed)
     }
 
@@ -85,7 +85,7 @@ impl Disk {
 fn open_saved(path: &Path) -> Result<(Disk, Vec<u8>)> {
     let mut builder = Builder::new();
     builder.set_cache_size(CACHE_BYTES);
-    let records = FileBackend::new(open_file(path)?)?;
+    let records = FileBackend::new(open_file(path)?);
     let database = builder.create_with_backend(Unsynced(records))?;
     let transaction = begin(&database)?;
     check_format(&transaction)?;
@@ -119,27 +119,27 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
 // === impl Unsynced ===
 
 impl StorageBackend for Unsynced {
-    fn len(&self) -> Result<u64, io::Error> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.0.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), io::Error> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.0.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> Result<(), io::Error> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.0.set_len(len)
     }
 
-    fn sync_data(&self) -> Result<(), io::Error> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), io::Error> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.0.write(offset, data)
     }
 
-    fn close(&self) -> Result<(), io::Error> {
+    fn close(&self) -> Result<(), BackendError> {
         self.0.close()
     }
 }
@@ -147,23 +147,23 @@ impl StorageBackend for Unsynced {
 // === impl Discarded ===
 
 impl StorageBackend for Discarded {
-    fn len(&self) -> Result<u64, io::Error> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(0)
     }
 
-    fn read(&self, _offset: u64, _out: &mut [u8]) -> Result<(), io::Error> {
-        Err(ErrorKind::UnexpectedEof.into())
+    fn read(&self, _offset: u64, _out: &mut [u8]) -> Result<(), BackendError> {
+        Err(BackendError::Io(ErrorKind::UnexpectedEof.into()))
     }
 
-    fn set_len(&self, _len: u64) -> Result<(), io::Error> {
+    fn set_len(&self, _len: u64) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn sync_data(&self) -> Result<(), io::Error> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, _offset: u64, _data: &[u8]) -> Result<(), io::Error> {
+    fn write(&self, _offset: u64, _data: &[u8]) -> Result<(), BackendError> {
         Ok(())
     }
 }

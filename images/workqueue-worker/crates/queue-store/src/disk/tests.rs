@@ -11,6 +11,7 @@ use queue::{
     Checked, Claim, Content, File, Outcome, Page, Queue, Reply, Report, Request, Submission,
     Submitted,
 };
+use redb::BackendError;
 use testing::Rng;
 use timestamps::WallMs;
 
@@ -65,17 +66,17 @@ impl FaultyDisk {
 }
 
 impl StorageBackend for FaultyDisk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.lock().bytes.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let from = usize::try_from(offset).unwrap();
         out.copy_from_slice(&self.0.lock().bytes[from..from + out.len()]);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.works()?;
         let mut state = self.0.lock();
         state.bytes.resize(usize::try_from(len).unwrap(), 0);
@@ -83,7 +84,7 @@ impl StorageBackend for FaultyDisk {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.works()?;
         let state = &mut *self.0.lock();
         for (offset, data) in state.unsynced.drain(..) {
@@ -92,7 +93,7 @@ impl StorageBackend for FaultyDisk {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.works()?;
         let (state, from) = (&mut *self.0.lock(), usize::try_from(offset).unwrap());
         // Sizes are journalled.

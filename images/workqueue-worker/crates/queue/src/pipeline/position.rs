@@ -44,7 +44,6 @@ impl Pipeline {
     }
 
     /// All stages with their positions.
-    #[must_use]
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (StagePosition, &Stage)> {
         self.positions().map(|at| (at, &self[at]))
     }

@@ -21,7 +21,7 @@ pub(crate) static CRC16_TABLE: [u16; 256] = crc16_table();
 pub(in crate::placement) fn md5_points(text: &[u8]) -> [u32; 4] {
     let digest = Md5::digest(text);
     let mut points = [0; 4];
-    for (point, word) in points.iter_mut().zip(digest.chunks_exact(4)) {
+    for (point, word) in points.iter_mut().zip(digest.as_chunks::<4>().0) {
         *point = le32(word);
     }
     points
@@ -93,14 +93,14 @@ pub(super) fn crc32a(key: &[u8]) -> u32 {
 #[inline]
 pub(super) fn hsieh<const SIGNED: bool>(key: &[u8]) -> u32 {
     let mut hash = 0_u32;
-    let mut words = key.chunks_exact(4);
-    for word in words.by_ref() {
+    let (words, rest) = key.as_chunks::<4>();
+    for word in words {
         hash = hash.wrapping_add(le16(word));
         let mixed = (le16(&word[2..]) << 11) ^ hash;
         hash = (hash << 16) ^ mixed;
         hash = hash.wrapping_add(hash >> 11);
     }
-    match *words.remainder() {
+    match *rest {
         [a, b, c] => {
             hash = hash.wrapping_add(le16(&[a, b]));
             hash ^= hash << 16;
@@ -134,13 +134,12 @@ pub(super) fn murmur(key: &[u8]) -> u32 {
     // The C function also has a length of 32 bits. No key is that long.
     let length = key.len() as u32;
     let mut hash = 0xdead_beef_u32.wrapping_mul(length) ^ length;
-    let mut words = key.chunks_exact(4);
-    for word in words.by_ref() {
+    let (words, rest) = key.as_chunks::<4>();
+    for word in words {
         let mut mixed = le32(word).wrapping_mul(MULTIPLIER);
         mixed ^= mixed >> 24;
         hash = hash.wrapping_mul(MULTIPLIER) ^ mixed.wrapping_mul(MULTIPLIER);
     }
-    let rest = words.remainder();
     if !rest.is_empty() {
         let mut last = [0; 4];
         last[..rest.len()].copy_from_slice(rest);

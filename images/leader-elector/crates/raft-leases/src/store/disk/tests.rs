@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use redb::BackendError;
 use redb::backends::InMemoryBackend;
 
 use super::super::tests::{entries, state};
@@ -27,24 +28,24 @@ impl FullDisk {
 }
 
 impl StorageBackend for FullDisk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.disk.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.disk.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.take(len.saturating_sub(self.len()?))?;
         self.disk.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.take(0)
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.take(0)?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.take(data.len() as u64)?;
         self.disk.write(offset, data)
     }
