@@ -103,7 +103,12 @@ pub(crate) fn build_into(
             built.display()
         );
         // The binaries of tests are not published, and searching them would take seconds.
-        let has_code_of = |name: &str| profile != TEST && crates::has_symbol_of(&bytes, name);
+        let linked = if profile == TEST {
+            BTreeSet::new()
+        } else {
+            crates::named_in_symbols(&bytes)?
+        };
+        let has_code_of = |name: &str| linked.contains(&name.replace('-', "_"));
         let crates = build.crates_of(image, has_code_of)?;
 
         let shipped = output.binary(image);

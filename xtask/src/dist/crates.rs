@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+use object::{Object, ObjectSymbol};
 use serde::Deserialize;
 
 use crate::process::cargo;
@@ -22,6 +23,7 @@ pub(super) struct Crate {
     authors: Vec<String>,
     license: Option<String>,
     manifest_path: PathBuf,
+    repository: Option<String>,
     /// Where the crate was downloaded from. The crates of this workspace have no source.
     source: Option<String>,
     /// The crates of the same binary that this crate uses.
@@ -116,6 +118,13 @@ impl Crate {
         )
     }
 
+    /// Whether both crates are published from one repository, under the same licence.
+    pub(super) fn shares_licence_with(&self, other: &Self) -> bool {
+        self.repository.is_some()
+            && self.repository == other.repository
+            && self.license == other.license
+    }
+
     pub(super) fn authors(&self) -> String {
         self.authors.join(", ")
     }
@@ -126,10 +135,20 @@ impl Crate {
     }
 }
 
-/// Whether a binary that still has its symbols contains a function of a crate.
-pub(super) fn has_symbol_of(binary: &[u8], name: &str) -> bool {
-    let prefix = format!("_ZN{}{}", name.len(), name.replace('-', "_"));
-    memchr::memmem::find(binary, prefix.as_bytes()).is_some()
+/// The names of the crates that the symbols of a binary mention, with `_` for `-`.
+pub(super) fn named_in_symbols(binary: &[u8]) -> Result<BTreeSet<String>> {
+    let file = object::File::parse(binary).context("cannot read the symbols of the binary")?;
+    let is_separator = |c: char| !c.is_alphanumeric() && c != '_' && c != ':';
+
+    let mut names = BTreeSet::new();
+    for symbol in file.symbols() {
+        // The symbol of a generic function has several paths, as in `<h2::Error as core::fmt::Debug>::fmt`.
+        let paths = format!("{:#}", rustc_demangle::demangle(symbol.name()?));
+        for path in paths.split(is_separator) {
+            names.extend(path.split_once("::").map(|(name, _)| name.to_owned()));
+        }
+    }
+    Ok(names)
 }
 
 /// Runs `cargo tree`, which applies the features of exactly these images. `cargo metadata` would apply those of the

@@ -42,7 +42,7 @@ impl Licences {
             "The program contains the works below. Its own licence is in the file LICENSE.",
         );
         for package in crates.iter().filter(|package| !package.is_local()) {
-            licences.add_crate(package)?;
+            licences.add_crate(package, crates)?;
         }
         licences.add_standard_library(libraries);
         licences.add_glibc(libraries);
@@ -58,10 +58,31 @@ impl Licences {
         licences
     }
 
-    fn add_crate(&mut self, package: &Crate) -> Result<()> {
+    fn add_crate(&mut self, package: &Crate, crates: &[Crate]) -> Result<()> {
         let licence = package.licence().unwrap_or_default();
         self.add_heading(&format!("{} {}: {licence}", package.name, package.version));
+        if self.add_files_of(package)? {
+            return Ok(());
+        }
 
+        // Some crates are published without their licence file. The text of Apache-2.0 is the same for all works.
+        self.add_line(&format!("Authors: {}", package.authors()));
+        if licence.split(" OR ").any(|choice| choice == "Apache-2.0") {
+            self.add_file(&package.name, &e2e::root().join("LICENSE"));
+            return Ok(());
+        }
+        // The repository's file may be in another of its crates, as that of mimalloc is in libmimalloc-sys.
+        for sibling in crates.iter().filter(|it| it.shares_licence_with(package)) {
+            if self.add_files_of(sibling)? {
+                return Ok(());
+            }
+        }
+        self.add_missing(&package.name, "the crate has no licence file");
+        Ok(())
+    }
+
+    /// Adds the licence files of a crate, and returns whether it has any.
+    fn add_files_of(&mut self, package: &Crate) -> Result<bool> {
         let dir = package.dir();
         let files = licence_files(&dir)?;
         for path in &files {
@@ -70,18 +91,7 @@ impl Licences {
             let name = path.strip_prefix(&dir)?.to_string_lossy();
             self.add_text(&name, &String::from_utf8_lossy(&text));
         }
-        if !files.is_empty() {
-            return Ok(());
-        }
-
-        // Some crates are published without their licence file. The text of Apache-2.0 is the same for all works.
-        self.add_line(&format!("Authors: {}", package.authors()));
-        if licence.split(" OR ").any(|choice| choice == "Apache-2.0") {
-            self.add_file(&package.name, &e2e::root().join("LICENSE"));
-        } else {
-            self.add_missing(&package.name, "the crate has no licence file");
-        }
-        Ok(())
+        Ok(!files.is_empty())
     }
 
     fn add_standard_library(&mut self, libraries: &Libraries) {

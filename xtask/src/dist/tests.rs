@@ -3,7 +3,7 @@ use std::io::Read;
 use flate2::read::ZlibDecoder;
 use serde_json::Value;
 
-use super::crates::{Build, Crate, has_symbol_of};
+use super::crates::{Build, Crate, named_in_symbols};
 use super::libraries::{Libraries, source_version};
 use super::licences::Licences;
 use super::{auditable, is_static, materials};
@@ -83,11 +83,23 @@ fn only_crates_in_the_binary_are_listed() {
     }
 
     // Another image turns on the feature of hyper that needs h2.
-    let binary = b"..._ZN2h25frame4Head5parse17h0123456789abcdefE...";
-    let has_code_of = |name: &str| has_symbol_of(binary, name);
+    let has_code_of = |name: &str| name == "h2";
     let with_h2 = build.crates_of("container-init", has_code_of).unwrap();
     assert!(has(&with_h2, "h2"));
     assert_eq!(with_h2.len(), crates.len() + 1);
+}
+
+#[test]
+fn the_symbols_of_this_compiler_name_their_crates() {
+    let binary = std::fs::read(std::env::current_exe().unwrap()).unwrap();
+    let names = named_in_symbols(&binary).unwrap();
+    for name in ["xtask", "flate2", "serde_json"] {
+        assert!(names.contains(name), "{name} is missing");
+    }
+    // A crate of another binary, and a module of this one.
+    for name in ["raft", "licences"] {
+        assert!(!names.contains(name), "{name} is no crate of this binary");
+    }
 }
 
 #[test]
