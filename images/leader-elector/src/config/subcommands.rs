@@ -115,7 +115,7 @@ pub struct ProbeArgs {
     #[arg(long, num_args = 0)]
     pub ready: bool,
 
-    /// Also fail on the leader while the last run of its --schedule has failed
+    /// Also fail on the leader while the last run of its --schedule has failed; with --lock, also while a run outlasts the next due time
     #[arg(id = "last-run", long, num_args = 0)]
     pub last_run: bool,
 

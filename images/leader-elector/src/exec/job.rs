@@ -282,6 +282,10 @@ impl<'c> Job<'c> {
     async fn keep_skipping(&mut self, leadership: &Leadership<'_>, reason: SkipReason) -> ! {
         loop {
             self.sleep_until_due().await;
+            // Without a sidecar, only `probe` can show that a job hangs.
+            if reason == SkipReason::Running && leadership.lease().is_none() {
+                self.state.note_overdue_run();
+            }
             self.skip(leadership, reason);
             // After the end of the lease, a due time stays undecided.
             if self.planner.time_to_next(Timestamp::now()).is_zero() {

@@ -40,10 +40,16 @@ fn probe(args: &ProbeArgs) -> Result<()> {
         )
     })?;
 
-    ensure!(
-        !(args.last_run && state.role == Role::Leading && state.run_failed),
-        "the last run of the job has failed; read the log of this container"
-    );
+    if args.last_run && state.role == Role::Leading {
+        ensure!(
+            !state.run_failed,
+            "the last run of the job has failed; read the log of this container"
+        );
+        ensure!(
+            !state.overdue,
+            "the job is still running after its next due time, which was skipped; if it hangs, restart this container"
+        );
+    }
     match state.role {
         Role::Leading if state.age() >= args.startup => return check(args),
         Role::Waiting if args.ready => ensure!(

@@ -39,6 +39,9 @@ pub(super) struct Record {
     /// Whether the last scheduled run has failed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) run_failed: bool,
+    /// Whether the current scheduled run under `--lock` has outlasted the next due time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) overdue: bool,
 }
 
 impl Record {
@@ -68,8 +71,16 @@ impl PublishedState {
         self.update(|record| record.awaits_leader = false);
     }
 
+    /// Publishes the result of the last run, which has ended.
     pub(super) fn set_run_failed(&self, has_failed: bool) {
-        self.update(|record| record.run_failed = has_failed);
+        self.update(|record| {
+            record.run_failed = has_failed;
+            record.overdue = false;
+        });
+    }
+
+    pub(super) fn note_overdue_run(&self) {
+        self.update(|record| record.overdue = true);
     }
 
     fn update(&self, change: impl FnOnce(&mut Record)) {
@@ -112,6 +123,7 @@ impl StateFile {
             since: uptime(),
             awaits_leader: true,
             run_failed: false,
+            overdue: false,
         })?;
         Ok(state)
     }

@@ -7,7 +7,7 @@ use std::os::unix::process::CommandExt;
 use testing::needs;
 
 use super::probe::passes;
-use super::schedule::{EACH_SECOND, SUCCEEDED};
+use super::schedule::{EACH_SECOND, SKIPPED, SUCCEEDED};
 use super::*;
 
 const STANDS_BY: &str = "another instance holds the lock; standing by";
@@ -154,4 +154,23 @@ fn an_unusable_directory_or_a_setting_of_the_sidecar_is_refused() {
         assert!(exec.log().concat().contains(expected), "{:?}", exec.log());
     }
     assert!(!missing.exists());
+}
+
+#[test]
+fn a_job_that_hangs_fails_the_probe_until_it_ends() {
+    let [dir, states] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let state = format!("--state-file={}/state", states.path().display());
+    let script = format!(
+        "[ -e {0} ] || read line; : > {0}",
+        states.path().join("ran").display()
+    );
+    let mut leader = locking(dir.path(), &[EACH_SECOND, &state], &script);
+
+    leader.logged(SKIPPED);
+    assert!(!passes(&state, &["--last-run"]));
+    assert!(passes(&state, &["true"]));
+
+    leader.write_line("end");
+    leader.logged(SUCCEEDED);
+    until("the probe passes", || passes(&state, &["--last-run"]));
 }
