@@ -37,6 +37,9 @@ pub(super) enum SupervisorEvent {
     Extended(Deadlines),
     /// All processes of the command have got `SIGTERM`.
     Terminated,
+    /// The first process has succeeded, and the supervisor waits for its background jobs. `Exited` follows only if
+    /// they finish by themselves.
+    InBackground,
     /// The command has succeeded, but has left processes behind.
     Daemonized,
     /// The first process of the command has exited. Others may still run.
@@ -56,9 +59,17 @@ pub(super) enum Received<T> {
     Closed,
 }
 
+/// When the supervisor terminates the processes of the command.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Policy {
+    pub(super) deadlines: Deadlines,
+    /// Whether background jobs may finish after the first process has succeeded. Daemons never may.
+    pub(super) waits_for_background: bool,
+}
+
 /// The first message to the supervisor.
 pub(super) struct Assignment {
-    pub(super) deadlines: Deadlines,
+    pub(super) policy: Policy,
     /// The standard input for the command, because that of the supervisor is its socket.
     pub(super) stdin: OwnedFd,
     /// The directory of `--lock`. It stays locked for as long as any process has this descriptor.
@@ -67,7 +78,7 @@ pub(super) struct Assignment {
 
 /// Creates the sockets of `exec` and of the supervisor. The [`Assignment`] is already on its way.
 pub(super) fn open(
-    deadlines: Deadlines,
+    policy: Policy,
     stdin: BorrowedFd<'_>,
     lock: Option<BorrowedFd<'_>>,
 ) -> io::Result<(OwnedFd, OwnedFd)> {
@@ -81,7 +92,7 @@ pub(super) fn open(
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(&files));
-    let text = serde_json::to_vec(&deadlines)?;
+    let text = serde_json::to_vec(&policy)?;
     sendmsg(
         &own_socket,
         &[IoSlice::new(&text)],
@@ -108,7 +119,7 @@ pub(super) fn accept(socket: impl AsFd) -> io::Result<Assignment> {
         return Err(Errno::BADMSG.into());
     };
     Ok(Assignment {
-        deadlines: serde_json::from_slice(&text[..message.bytes])?,
+        policy: serde_json::from_slice(&text[..message.bytes])?,
         stdin: files.next().ok_or(Errno::BADMSG)?,
         lock: files.next(),
     })

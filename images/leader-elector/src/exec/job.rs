@@ -42,6 +42,13 @@ pub(super) struct Job<'c> {
     leader_watch: LeaderWatch,
 }
 
+/// How a run has ended.
+enum Ending {
+    Outcome(Outcome),
+    /// The command has succeeded, but its background jobs were still running at the next due time.
+    BackgroundTerminated,
+}
+
 impl<'c> Job<'c> {
     pub(super) fn new(
         config: &'c ExecConfig,
@@ -227,22 +234,19 @@ impl<'c> Job<'c> {
             "starting the job"
         );
         let started = Boottime::now();
-        let outcome = match Term::start(self.config, leadership) {
-            Ok(term) => tokio::select! {
-                biased;
-                outcome = term.run(leadership, signals, network) => outcome?,
-                never = self.keep_skipping(leadership, SkipReason::Running) => never,
-            },
+        let ending = match Term::start(self.config, leadership) {
+            Ok(term) => self.finish(term, leadership, signals, network).await?,
             // The container may have run out of processes or memory for a moment.
-            Err(error) => Outcome::NotStarted(StartFailure::of_supervisor(&error)),
+            Err(error) => Ending::Outcome(Outcome::NotStarted(StartFailure::of_supervisor(&error))),
         };
-        self.skip(leadership, SkipReason::Running);
-
-        let result = match &outcome {
-            Outcome::Ended(0) => Ok(()),
-            Outcome::Ended(code) | Outcome::Crashed(code) => Err(RunFailure::ExitCode(*code)),
-            Outcome::NotStarted(failure) => Err(RunFailure::NotStarted(failure.reason.clone())),
-            Outcome::Lost => Err(RunFailure::Interrupted),
+        let (outcome, result) = match ending {
+            Ending::Outcome(outcome) => {
+                let result = result_of(&outcome);
+                (outcome, result)
+            }
+            Ending::BackgroundTerminated => {
+                (Outcome::Crashed(KILLED), Err(RunFailure::BackgroundJobs))
+            }
         };
         self.state.set_run_failed(result.is_err());
         let run = Run {
@@ -253,6 +257,36 @@ impl<'c> Job<'c> {
         let next_due = self.planner.next_due();
         self.history.send_modify(|it| it.note_run(&run, next_due));
         Ok(outcome)
+    }
+
+    /// Waits until all processes of a run have exited. Its background jobs have until the next due time.
+    async fn finish(
+        &mut self,
+        mut term: Term,
+        leadership: &Leadership<'_>,
+        signals: &mut Signals,
+        network: &mut NetworkWatch,
+    ) -> Result<Ending> {
+        tokio::select! {
+            biased;
+            result = term.run_until(Term::is_in_background, leadership, signals, network) => result?,
+            never = self.keep_skipping(leadership, SkipReason::Running) => never,
+        }
+        self.skip(leadership, SkipReason::Running);
+
+        let mut is_overdue = false;
+        tokio::select! {
+            biased;
+            result = term.run_until(Term::is_finished, leadership, signals, network) => result?,
+            () = self.sleep_until_due() => {
+                is_overdue = true;
+                term.stop("its background jobs have not finished before the next due time");
+            }
+        }
+        Ok(match term.run(leadership, signals, network).await? {
+            Outcome::Lost if is_overdue => Ending::BackgroundTerminated,
+            outcome => Ending::Outcome(outcome),
+        })
     }
 
     /// Waits until this instance may resign, or until a second request to stop. A first one changes the outcome.
@@ -317,6 +351,15 @@ impl<'c> Job<'c> {
 
     fn next_due(&self) -> String {
         self.history.borrow().time(self.planner.next_due())
+    }
+}
+
+fn result_of(outcome: &Outcome) -> Result<(), RunFailure> {
+    match outcome {
+        Outcome::Ended(0) => Ok(()),
+        Outcome::Ended(code) | Outcome::Crashed(code) => Err(RunFailure::ExitCode(*code)),
+        Outcome::NotStarted(failure) => Err(RunFailure::NotStarted(failure.reason.clone())),
+        Outcome::Lost => Err(RunFailure::Interrupted),
     }
 }
 

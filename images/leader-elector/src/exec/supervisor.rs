@@ -12,7 +12,7 @@ use std::time::Duration;
 use management::huge_pages;
 use nix::sys::signal::{SigSet, Signal as NixSignal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use nix::unistd::{self, getpgid, getpgrp};
+use nix::unistd::{self, getpgid, getpgrp, getsid};
 use process_wrap::std::{CommandWrap, ResetSigmask};
 use processes::descendants;
 use raft_leases::Boottime;
@@ -31,9 +31,19 @@ pub(crate) const NAME: &str = "supervise";
 /// Longest sleep until a deadline, because timers stop while the machine sleeps.
 pub(super) const SLEEP_MAX: Duration = Duration::from_millis(250);
 
+/// What happens to background jobs when the first process of the command has succeeded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Background {
+    Terminate,
+    /// The supervisor will wait for the processes of this session. A daemon has a session of its own.
+    Await(unistd::Pid),
+    Awaiting(unistd::Pid),
+}
+
 struct Supervisor {
     /// The first process of the command, until it is reaped.
     command: Option<Pid>,
+    background: Background,
     /// The process group of `exec`, in which the command starts.
     exec_group: unistd::Pid,
     deadlines: Deadlines,
@@ -64,7 +74,7 @@ pub(crate) fn main(command: &[OsString]) -> ExitCode {
 fn supervise(command: &[OsString]) -> io::Result<()> {
     // The lock is closed at the end of this function, when no process of the command is left.
     let Assignment {
-        deadlines,
+        policy,
         stdin,
         lock: _lock,
     } = channel::accept(io::stdin())?;
@@ -76,10 +86,15 @@ fn supervise(command: &[OsString]) -> io::Result<()> {
     let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
     let child_signals = SignalFd::with_flags(&sigchld, flags)?;
 
-    if Boottime::now() >= deadlines.terminate_at() {
+    if Boottime::now() >= policy.deadlines.terminate_at() {
         return Ok(());
     }
     let exec_group = getpgrp();
+    let background = if policy.waits_for_background {
+        Background::Await(getsid(None)?)
+    } else {
+        Background::Terminate
+    };
     let command = start(command, stdin)?;
     // The command stays in the process group of `exec`, where it can use the terminal. The supervisor leaves, so that
     // no signal to that group kills or stops it together with `exec`. Only the leader of a group is refused.
@@ -87,8 +102,9 @@ fn supervise(command: &[OsString]) -> io::Result<()> {
 
     let supervisor = Supervisor {
         command,
+        background,
         exec_group,
-        deadlines,
+        deadlines: policy.deadlines,
         is_stopping: false,
         is_exec_alive: true,
         child_signals,
@@ -104,6 +120,14 @@ fn start(words: &[OsString], stdin: OwnedFd) -> io::Result<Option<Pid>> {
     });
     let child = huge_pages::with_host_setting(|| command.wrap(ResetSigmask).spawn())?;
     Ok(Pid::from_raw(child.id().cast_signed()))
+}
+
+/// A child that has exited counts until it is reaped, so no job is missed while it forks.
+fn has_child_in(session: unistd::Pid) -> bool {
+    descendants::has_children()
+        && descendants::children()
+            .into_iter()
+            .any(|child| getsid(Some(unistd::Pid::from_raw(child.as_raw_pid()))) == Ok(session))
 }
 
 fn report(report: &SupervisorEvent) {
@@ -122,7 +146,9 @@ impl Supervisor {
             self.handle_requests();
 
             let now = Boottime::now();
-            if self.command.is_none() || now >= self.deadlines.terminate_at() {
+            let is_awaiting = matches!(self.background, Background::Awaiting(_));
+            let has_ended = self.command.is_none() && !is_awaiting;
+            if has_ended || now >= self.deadlines.terminate_at() {
                 self.stop();
             }
             if now >= self.deadlines.kill_at() {
@@ -139,18 +165,35 @@ impl Supervisor {
     fn reap(&mut self) {
         // The signal is taken first, so that a later exit wakes this process again.
         let _ = self.child_signals.read_signal();
-        let mut has_succeeded = false;
+        let mut exit_code = None;
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
             if self.command == Some(pid) {
                 self.command = None;
-                report(&SupervisorEvent::Exited {
-                    exit_code: program::exit_code(status),
-                    by_itself: !self.is_stopping,
-                });
-                has_succeeded = !self.is_stopping && program::exit_code(status) == 0;
+                exit_code = Some(program::exit_code(status));
             }
         }
-        if has_succeeded && descendants::has_children() {
+
+        match (self.background, exit_code) {
+            (Background::Await(session), Some(0)) if !self.is_stopping && has_child_in(session) => {
+                self.background = Background::Awaiting(session);
+                report(&SupervisorEvent::InBackground);
+            }
+            (Background::Awaiting(session), _) if !self.is_stopping && !has_child_in(session) => {
+                self.background = Background::Terminate;
+                self.report_exit(0);
+            }
+            (_, Some(exit_code)) => self.report_exit(exit_code),
+            (_, None) => {}
+        }
+    }
+
+    fn report_exit(&self, exit_code: u8) {
+        let by_itself = !self.is_stopping;
+        report(&SupervisorEvent::Exited {
+            exit_code,
+            by_itself,
+        });
+        if by_itself && exit_code == 0 && descendants::has_children() {
             report(&SupervisorEvent::Daemonized);
         }
     }

@@ -15,10 +15,11 @@ use raft_leases::Boottime;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait, waitpid};
 use tokio::io::Interest;
 use tokio::net::UnixDatagram;
+use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::channel::{self, Received, SupervisorEvent, SupervisorRequest};
+use super::channel::{self, Policy, Received, SupervisorEvent, SupervisorRequest};
 use super::deadlines::Deadlines;
 use super::leadership::Leadership;
 use super::network::NetworkWatch;
@@ -74,6 +75,7 @@ pub(super) struct Term {
     /// Children that this process had before the command, for example from the entry script of a container.
     other_children: Vec<Pid>,
     deadlines: Deadlines,
+    renewals: watch::Receiver<Deadlines>,
     phase: Phase,
     /// Whether the supervisor has closed its socket.
     is_closed: bool,
@@ -82,18 +84,25 @@ pub(super) struct Term {
     finish_by: Option<Boottime>,
     /// Whether a request to stop was passed on to the command.
     has_stop_request: bool,
+    /// Whether the first process of a scheduled run has succeeded before its background jobs.
+    is_in_background: bool,
     outcome: Outcome,
 }
 
 impl Term {
     /// Starts the supervisor, which starts the command.
     pub(super) fn start(config: &ExecConfig, leadership: &Leadership<'_>) -> Result<Self> {
-        let deadlines = *leadership.deadlines().borrow();
+        let renewals = leadership.deadlines();
+        let deadlines = *renewals.borrow();
         let stdin = io::stdin();
-        let (socket, supervisor_socket) =
-            channel::open(deadlines, stdin.as_fd(), leadership.lock()).context(
-                "creating the socket for the process that supervises the command failed",
-            )?;
+        let policy = Policy {
+            deadlines,
+            waits_for_background: config.schedule.is_some(),
+        };
+        let (socket, supervisor_socket) = channel::open(policy, stdin.as_fd(), leadership.lock())
+            .context(
+            "creating the socket for the process that supervises the command failed",
+        )?;
         let socket = UnixDatagram::from_std(socket.into())?;
 
         let other_children = descendants::children();
@@ -119,11 +128,13 @@ impl Term {
             supervisor: Some(Pid::from_child(&supervisor)),
             other_children,
             deadlines,
+            renewals,
             phase: Phase::Running,
             is_closed: false,
             on_stop,
             finish_by: None,
             has_stop_request: false,
+            is_in_background: false,
             outcome: Outcome::Lost,
         })
     }
@@ -135,13 +146,36 @@ impl Term {
         signals: &mut Signals,
         network: &mut NetworkWatch,
     ) -> Result<Outcome> {
-        let mut renewals = leadership.deadlines();
+        self.run_until(Self::is_finished, leadership, signals, network)
+            .await?;
+        Ok(self.take_outcome())
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.phase == Phase::Finished
+    }
+
+    pub(super) fn is_in_background(&self) -> bool {
+        self.is_in_background
+    }
+
+    /// Passes renewals and signals on, until `is_reached` holds or all processes have exited. Can be cancelled.
+    pub(super) async fn run_until(
+        &mut self,
+        is_reached: fn(&Self) -> bool,
+        leadership: &Leadership<'_>,
+        signals: &mut Signals,
+        network: &mut NetworkWatch,
+    ) -> Result<()> {
         loop {
             self.read_reports();
             self.reap();
+            if self.is_in_background && self.has_stop_request {
+                self.stop("a request to stop was passed on, and only background jobs are left");
+            }
             self.enforce_deadlines();
-            if self.phase == Phase::Finished {
-                return Ok(self.take_outcome());
+            if self.is_finished() || is_reached(self) {
+                return Ok(());
             }
 
             let is_running = self.phase == Phase::Running;
@@ -156,7 +190,7 @@ impl Term {
                 }
                 reason = leadership.lost(), if is_running => self.stop(reason),
                 () = network.lost(), if is_running => self.stop("the network is lost"),
-                _ = renewals.changed() => self.extend(*renewals.borrow()),
+                _ = self.renewals.changed() => self.extend(*self.renewals.borrow()),
             }
         }
     }
@@ -206,6 +240,10 @@ impl Term {
                 self.deadlines = deadlines
             }
             SupervisorEvent::Extended(_) => {}
+            SupervisorEvent::InBackground => {
+                self.is_in_background = true;
+                info!("the command has exited; waiting for its background jobs");
+            }
             SupervisorEvent::Daemonized => {
                 if !self.has_stop_request {
                     warn!(
@@ -262,7 +300,7 @@ impl Term {
     }
 
     /// Requests that the supervisor terminate the command, unless that has begun.
-    fn stop(&mut self, reason: &str) {
+    pub(super) fn stop(&mut self, reason: &str) {
         if self.phase != Phase::Running {
             return;
         }

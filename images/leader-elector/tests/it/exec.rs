@@ -1,5 +1,6 @@
 //! `leader-elector exec` and `install` with one real sidecar.
 
+mod background;
 mod celery;
 mod failovers;
 mod faults;

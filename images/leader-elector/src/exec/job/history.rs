@@ -42,6 +42,8 @@ pub(super) enum RunFailure {
     NotStarted(String),
     /// The command was terminated, because leadership was lost.
     Interrupted,
+    /// Background jobs were terminated, because the next run was due.
+    BackgroundJobs,
 }
 
 struct Event {
@@ -148,6 +150,9 @@ impl fmt::Display for RunFailure {
         match self {
             Self::ExitCode(code) => write!(f, "exit code {code}"),
             Self::NotStarted(reason) => f.write_str(reason),
+            Self::BackgroundJobs => f.write_str(
+                "its background jobs were terminated at the next due time; end the script with `wait`, or kill its helpers",
+            ),
             Self::Interrupted => {
                 f.write_str("it was stopped, because this instance stopped leading")
             }

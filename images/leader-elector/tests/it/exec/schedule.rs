@@ -12,7 +12,7 @@ const STARTS: &str = "starting the job";
 pub(super) const SUCCEEDED: &str = "the job succeeded";
 pub(super) const SKIPPED: &str = "skipped a due time";
 const LEADS_JOB: &str = "this instance leads; waiting for the next due time";
-const FINISHES: &str =
+pub(super) const FINISHES: &str =
     "stopping after the running job has finished; a second signal is passed on to it";
 const HOLDS: &str =
     "keeping the lease for a moment, so that the next leader does not repeat the last run";
