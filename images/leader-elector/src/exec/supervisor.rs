@@ -31,7 +31,7 @@ pub(crate) const NAME: &str = "supervise";
 /// Longest sleep until a deadline, because timers stop while the machine sleeps.
 pub(super) const SLEEP_MAX: Duration = Duration::from_millis(250);
 
-/// What happens to background jobs when the first process of the command has succeeded.
+/// How the supervisor treats background jobs when the first process of the command has succeeded.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Background {
     Terminate,

@@ -23,7 +23,7 @@ const REMOVED: u32 = u32::MAX;
 
 /// The open log.
 pub(crate) struct Wal {
-    /// Its errors are converted to `io::Error`, because a `BackendError` would name its cause twice.
+    /// Errors of the file are converted to `io::Error`, because a `BackendError` would name its cause twice.
     file: Box<dyn StorageBackend>,
     /// Largest size of the file.
     bytes_max: usize,
