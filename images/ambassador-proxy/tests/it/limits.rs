@@ -291,7 +291,7 @@ fn values_of_100_mb_pass_through() {
     client.stream.read_exact(&mut end).unwrap();
     assert_eq!(&end, b"\r\n");
     assert_eq!(client.resp().unwrap(), format!(":{size}\r\n").as_bytes());
-    let grown = peak() - before;
+    let grown = peak().saturating_sub(before);
     assert!(grown < 64 * MIB, "memory grew by {grown} bytes");
     println!("memory grew by {grown} bytes");
 }
@@ -364,7 +364,7 @@ fn ten_thousand_idle_clients_use_little_memory() {
     }
     let connected = r#"ambassador_proxy_pool_client_connections{pool="redis"}"#;
     assert_eq!(proxy.metric(connected), count as f64);
-    let grown = proxy.memory_bytes("VmRSS") - before;
+    let grown = proxy.memory_bytes("VmRSS").saturating_sub(before);
     assert!(grown < 100 * MIB, "{count} clients cost {grown} bytes");
     for client in clients.iter_mut().step_by(97) {
         assert_eq!(client.query(&["PING"]), "+PONG\r\n");

@@ -62,7 +62,7 @@ fn check_uploads(protocol: Protocol, first_request: &[u8], upload: &[u8]) {
         assert_served(client);
     }
     assert!(stored > 0, "no upload has finished");
-    let grown = proxy.memory_bytes("VmHWM") - previous_peak;
+    let grown = proxy.memory_bytes("VmHWM").saturating_sub(previous_peak);
     assert!(grown < 4 * MEMORY_MAX, "memory grew by {grown} bytes");
     println!("{stored} uploads were stored, and memory grew by {grown} bytes");
 }

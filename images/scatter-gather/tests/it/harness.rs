@@ -103,7 +103,8 @@ impl Root {
         http::get(self.admin, "/mgmt/v1/status").unwrap().json()["service"].take()
     }
 
-    /// The most memory that the process has had so far.
+    /// The most memory that the process has had so far. The value can fall a little, because the kernel records
+    /// an earlier peak from approximate counters.
     pub(crate) fn peak_kib(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.pid())).unwrap();
         let (_, rest) = status.split_once("VmHWM:").unwrap();

@@ -91,7 +91,7 @@ fn send_at_once(
         let clients: Vec<_> = (0..requests).map(send).collect();
         clients.into_iter().map(|it| it.join().unwrap()).collect()
     });
-    let growth_kib = root.peak_kib() - idle_kib;
+    let growth_kib = root.peak_kib().saturating_sub(idle_kib);
     assert!(growth_kib < growth_kib_max, "{growth_kib} KiB");
     responses
 }

@@ -166,7 +166,7 @@ fn a_thousand_shards_pass_through_little_memory() {
         1024
     );
     // A test's binary is large itself.
-    let more = root.peak_kib() - idle;
+    let more = root.peak_kib().saturating_sub(idle);
     println!("{more} KiB more than at rest");
     assert!(more < 56 * 1024, "{more} KiB");
 }

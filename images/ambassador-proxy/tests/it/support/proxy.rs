@@ -170,7 +170,8 @@ impl Proxy {
             .unwrap()
     }
 
-    /// Memory as the kernel counts it: `VmRSS` now, `VmHWM` at its highest.
+    /// Memory as the kernel counts it: `VmRSS` now, `VmHWM` at its highest. Both can fall, because the kernel
+    /// records an earlier peak from approximate counters.
     pub(crate) fn memory_bytes(&self, name: &str) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.child.pid())).unwrap();
         let line = status
