@@ -5,8 +5,7 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use ring::hmac;
-use ring::rand::{SecureRandom, SystemRandom};
+use aws_lc_rs::hmac;
 use settings::WatchedFile;
 use settings::secret::Secret;
 
@@ -72,8 +71,7 @@ impl Tokens {
     /// Generates one random token with the scope `read`, and also returns it for the user.
     pub fn generate_for_reading() -> std::io::Result<(Self, Arc<Secret>)> {
         let mut bytes = [0; 24];
-        SystemRandom::new()
-            .fill(&mut bytes)
+        getrandom::fill(&mut bytes)
             .map_err(|_| std::io::Error::other("the kernel gives no random numbers for a token"))?;
         let token = Arc::new(Secret::from(hex::encode(bytes)));
         let tokens = Self(vec![(Scope::Read, Token::Generated(Arc::clone(&token)))]);

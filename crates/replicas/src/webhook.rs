@@ -1,9 +1,9 @@
 //! Sends the wanted number of replicas to a controller of the user.
 
 use anyhow::{Context, Result, anyhow};
+use aws_lc_rs::hmac;
 use reqwest::Url;
 use reqwest::header::CONTENT_TYPE;
-use ring::hmac;
 use serde_json::Value;
 
 /// The header with the signature of the body.

@@ -1,4 +1,4 @@
-//! Sets up TLS for all clients and servers, with `rustls` and `ring`.
+//! Sets up TLS for all clients and servers, with `rustls` and AWS-LC.
 //!
 //! [`Setup`] makes the configuration of a client or a server, and [`Verifier`] decides which servers a client trusts.
 //! [`read_identity`], [`read_ca`] and [`ClientFiles`] load PEM files.
@@ -12,7 +12,7 @@ mod verifier;
 
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
@@ -52,7 +52,7 @@ impl Default for Setup {
     fn default() -> Self {
         Self {
             versions: rustls::DEFAULT_VERSIONS.to_vec(),
-            cipher_suites: ring::DEFAULT_CIPHER_SUITES.to_vec(),
+            cipher_suites: aws_lc_rs::DEFAULT_CIPHER_SUITES.to_vec(),
         }
     }
 }
@@ -122,15 +122,11 @@ impl Setup {
 
 /// The cryptography of all TLS connections.
 #[must_use]
-#[expect(
-    deprecated,
-    reason = "ring lacks a post-quantum key exchange; see docs/contributing/design-decisions.md"
-)]
 pub fn crypto_provider() -> CryptoProvider {
-    ring::default_provider()
+    aws_lc_rs::default_provider()
 }
 
-/// Chooses `ring` for libraries that make their own configurations, such as `reqwest` and `kube`.
+/// Chooses AWS-LC for libraries that make their own configurations, such as `reqwest` and `kube`.
 pub fn install_provider() {
     // This fails only if the process has a provider already, which can be used too.
     let _ = crypto_provider().install_default();
@@ -142,4 +138,32 @@ pub fn authorities(certificates: &[CertificateDer<'static>]) -> RootCertStore {
     let mut authorities = RootCertStore::empty();
     authorities.add_parsable_certificates(certificates.iter().cloned());
     authorities
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::{ClientConnection, NamedGroup, ServerConnection};
+
+    use super::*;
+
+    #[test]
+    fn client_and_server_agree_on_a_post_quantum_key_exchange() {
+        let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let chain = vec![generated.cert.der().clone()];
+        let key = PrivateKeyDer::try_from(generated.signing_key.serialize_der()).unwrap();
+        let verifier = Verifier::new(authorities(&chain), NameCheck::Always);
+        let setup = Setup::default();
+        let client = Arc::new(setup.client(verifier, None).unwrap());
+        let server = Arc::new(setup.server(Identity { chain, key }).unwrap());
+        let mut client = ClientConnection::new(client, "localhost".try_into().unwrap()).unwrap();
+        let mut server = ServerConnection::new(server).unwrap();
+
+        let mut hello = Vec::new();
+        client.write_tls(&mut hello).unwrap();
+        server.read_tls(&mut hello.as_slice()).unwrap();
+        server.process_new_packets().unwrap();
+
+        let group = server.negotiated_key_exchange_group().unwrap();
+        assert_eq!(group.name(), NamedGroup::X25519MLKEM768);
+    }
 }

@@ -8,7 +8,7 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
-use ring::digest::{self, SHA256};
+use aws_lc_rs::digest::{self, SHA256};
 use serde::{Deserialize, Serialize};
 use settings::Image;
 

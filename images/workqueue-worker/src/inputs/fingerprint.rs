@@ -5,9 +5,9 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use queue::ItemId;
 use queue::id::{input_id, split_input_id};
-use ring::digest::{Context, SHA256};
 
 use crate::inputs::walk::Stamp;
 

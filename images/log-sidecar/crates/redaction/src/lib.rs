@@ -34,9 +34,9 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use memchr::{memchr, memchr_iter, memrchr};
 use regex::bytes::Regex;
-use ring::digest::{SHA256, digest};
 
 use blocks::Block;
 use edit::{Edit, merged};

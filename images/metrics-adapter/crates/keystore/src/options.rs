@@ -1,6 +1,6 @@
 //! rustls configurations from key stores, and names of protocols and cipher suites as Java has them.
 
-use rustls::crypto::ring;
+use rustls::crypto::aws_lc_rs;
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use tls::{NameCheck, Setup, Verifier};
 
@@ -130,7 +130,7 @@ impl TlsOptions {
 
 /// Names of all cipher suites that there are.
 fn ciphers() -> impl Iterator<Item = String> {
-    ring::ALL_CIPHER_SUITES
+    aws_lc_rs::ALL_CIPHER_SUITES
         .iter()
         .map(|it| java_name(it.suite()))
 }

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use aws_lc_rs::digest;
 use queue::exact::quote_long_numbers;
 use queue::name::{decoded_path, encoded_path};
 use queue::{Beat, Content, Digest, File, Item, Meta, PlannedOutput, PublishedFile, ask};
-use ring::digest;
 
 use super::bucket::BucketTarget;
 use super::container::is_ephemeral;

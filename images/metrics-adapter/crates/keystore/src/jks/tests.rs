@@ -128,7 +128,7 @@ fn keys_and_certificates_are_read() {
     assert_eq!(contents.keys.len(), 1);
     assert_eq!(contents.keys[0].alias, "mykey");
     assert_eq!(contents.keys[0].chain.len(), 2);
-    rustls::crypto::ring::sign::any_supported_type(&contents.keys[0].key).unwrap();
+    rustls::crypto::aws_lc_rs::sign::any_supported_type(&contents.keys[0].key).unwrap();
 }
 
 #[test]
