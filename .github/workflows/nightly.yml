@@ -14,7 +14,7 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - id: list
         working-directory: images
         run: echo "names=$(jq -cn '$ARGS.positional' --args -- *)" >> "$GITHUB_OUTPUT"
@@ -30,9 +30,9 @@ jobs:
     env:
       IMAGE: ${{ matrix.image }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
-          # `compat` builds released commits.
+          # `compat` reads the baseline's commit.
           fetch-depth: 0
       - uses: ./.github/actions/prepare
         with:
@@ -45,12 +45,13 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with:
           cache: containers
       - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" cargo xtask kubernetes --require-node
-      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" CLUSTER_IP_VERSION=6 cargo xtask kubernetes --require-node recipes:: components:: helm::
+      - run: >-
+          sudo --preserve-env=CI,HOME env "PATH=$PATH" CLUSTER_IP_VERSION=6 cargo xtask kubernetes --require-node recipes:: components:: helm::
       - name: Let the cache read what root has built
         run: sudo chown -R "$USER" target ~/.cargo
 
@@ -58,7 +59,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with:
           cache: fresh
@@ -76,7 +77,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - run: rustup toolchain install
       # The version is not pinned, because an old one may be unable to read new advisories.
       - run: cargo install --locked cargo-deny
@@ -86,7 +87,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - run: rustup toolchain install
       - run: cargo xtask fuzz --seconds 300
         env:
@@ -101,7 +102,7 @@ jobs:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - run: rustup toolchain install
       # The release builds its aarch64 binaries on this runner too.
       - run: cargo xtask dist --profile quick

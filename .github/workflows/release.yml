@@ -22,7 +22,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with:
           cache: ${{ matrix.name }}
@@ -46,14 +46,14 @@ jobs:
           - {name: test, steps: ci-cargo-test ci-test}
           - {name: lint, steps: ci-lint}
           - {name: containers, steps: ci-e2e ci-kubernetes}
-          - {name: compat, steps: compat-1 compat-2}
+          - {name: compat, steps: compat}
           - {name: slow, steps: gate-slow gate-sweeps}
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
-          # `compat` builds released commits.
+          # `compat` and some tests read the baseline's commit.
           fetch-depth: 0
       - uses: ./.github/actions/prepare
         with:
@@ -75,7 +75,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           # `cargo install --git` cannot fetch from a shallow clone.
           fetch-depth: 0
@@ -99,7 +99,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/candidate
       - run: rustup toolchain install
       - run: cargo xtask release-check --status
@@ -117,8 +117,8 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v6
-      - uses: sigstore/cosign-installer@v4.1.2
+      - uses: actions/checkout@v7
+      - uses: sigstore/cosign-installer@v4.1.4
       - uses: docker/login-action@v4
         with:
           registry: ghcr.io

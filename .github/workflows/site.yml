@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       # Installs the toolchain that rust-toolchain.toml names.
       - run: rustup toolchain install
       - name: Name the registry if this version is released

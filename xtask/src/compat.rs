@@ -1,110 +1,108 @@
-//! `compat`: runs the integration tests of the last released commit against today's binaries.
+//! `compat`: tests the promises of the changelog, with today's binaries.
 //!
-//! The lists in `tests/offered/` guard names. These tests guard results, and a change cannot adapt them to itself.
+//! The stored samples must open, the commands of the baseline's manual must work, and today's processes must work
+//! beside those of the baseline. [`testing::baseline`] names that commit.
 
-mod checkout;
-mod exceptions;
-#[cfg(test)]
-#[expect(
-    unreachable_pub,
-    reason = "the released tests call it from other crates"
-)]
-mod longer_lists;
-mod patches;
-mod selection;
+mod binaries;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use testing::baseline::{self, Manual};
 
-use self::checkout::Checkout;
-use crate::nextest::{Nextest, Shard};
+use crate::nextest::Nextest;
 use crate::process::chosen_images;
 use crate::steps::Steps;
-use crate::{dist, setup};
+use crate::test::ALL_TARGETS;
+use crate::{dist, end_to_end, gate, images, setup};
 
-const LAST_RELEASE: &str = "c8a1fb66";
-/// leader-elector can be upgraded from this commit too.
-const FIRST_RELEASE: &str = "e882618";
-const ELECTOR: &str = "leader-elector";
-/// The feature that compiles leader-elector's `tests/it/upgrade.rs`.
-pub(crate) const UPGRADE_FEATURE: &str = "leader-elector/old-binary";
+/// The images whose processes talk to each other. The feature `old-binary` of each compiles its `tests/it/upgrade.rs`.
+const WITH_ROLLING_UPGRADE: [&str; 2] = ["leader-elector", "workqueue-worker"];
+/// The tests that follow an image's README or quickstart in containers.
+const IN_CONTAINERS: &str = "test(/^manual::.*_(readme|quickstart)$/)";
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Images to test. Without a name, all are tested.
     images: Vec<String>,
-    /// Run only the old tests whose names contain this text.
-    #[arg(long, value_name = "TEXT")]
-    only: Option<String>,
-    /// Run only this part of the old tests. The last part includes the upgrades of leader-elector.
-    #[arg(long, value_name = "N/COUNT", default_value = "1/1")]
-    shard: Shard,
+    /// Leave out the commands of the manual that need Docker.
+    #[arg(long)]
+    no_containers: bool,
 }
 
-/// Returns whether all tests passed, apart from the listed exceptions.
+/// The arguments of cargo that add the tests of rolling upgrades to these images.
+pub(crate) fn upgrade_features(images: &[String]) -> Vec<String> {
+    let upgraded = upgraded(images).into_iter();
+    upgraded
+        .map(|image| format!("--features={image}/old-binary"))
+        .collect()
+}
+
+fn upgraded(images: &[String]) -> Vec<&str> {
+    let images = images.iter().map(String::as_str);
+    images
+        .filter(|image| WITH_ROLLING_UPGRADE.contains(image))
+        .collect()
+}
+
+/// Runs all tests even after a failure. Returns whether they have passed.
 pub(crate) fn run(args: &Args) -> Result<bool> {
-    let mut images = chosen_images(&args.images)?;
-    let exceptions = exceptions::read()?;
-    let release = Checkout::of(LAST_RELEASE)?;
-    images.retain(|image| release.has_image(image));
-    if images.is_empty() {
-        println!("{LAST_RELEASE} has none of these images, so there is nothing to compare");
-        return Ok(true);
-    }
+    let chosen = chosen_images(&args.images)?;
+    let manual = Manual::get().with_context(|| {
+        format!(
+            "this clone lacks the commit {}; run `git fetch --unshallow`",
+            baseline::COMMIT
+        )
+    })?;
+    let of_baseline = ("TEST_MANUAL", manual.root().display().to_string());
+    let on_loopback = |filter: &str| {
+        let filter = format!(
+            "--filterset={} & binary(=it) & {filter}",
+            gate::packages_of(&chosen)
+        );
+        let mut arguments = ALL_TARGETS.map(String::from).to_vec();
+        arguments.extend(upgrade_features(&chosen));
+        arguments.extend([filter, "--no-tests=pass".to_owned()]);
+        Nextest::new("default", arguments)
+    };
 
     let mut steps = Steps::default();
-    let nextest = steps
-        .run("setup", setup::for_tests)
-        .and_then(|()| steps.run("build", || dist::binaries(&images, dist::TEST)))
-        .and_then(|binaries| {
-            steps.run(&format!("build {LAST_RELEASE}"), || {
-                release.tests_against(&images, &binaries)
-            })
-        });
-    let Some(mut nextest) = nextest else {
+    let stored = on_loopback("test(/^released::|manual_of_the_baseline/)");
+    let is_built = steps.run("build", || {
+        setup::for_tests()?;
+        stored.build()
+    });
+    if is_built.is_none() {
         return Ok(steps.finish());
-    };
-    nextest.arguments.push(args.shard.argument());
-    nextest.arguments.extend(args.only.clone());
-    let may_fail: Vec<&str> = exceptions.keys().map(String::as_str).collect();
-    let report = nextest.run_step(&mut steps, "tests", &may_fail);
-
-    let has_upgrades = args.only.is_none() && args.shard.is_last();
-    if has_upgrades && images.iter().any(|image| image == ELECTOR) {
-        test_upgrade(&mut steps, &release, &images);
-        test_upgrade(&mut steps, &Checkout::of(FIRST_RELEASE)?, &images);
     }
-    let is_success = steps.finish();
+    stored.run_step(&mut steps, "stored samples, names and configurations");
 
-    if let Some(report) = report {
-        println!("The tests of {LAST_RELEASE}: {}", report.totals());
-        for name in report.failed() {
-            match exceptions.get(&name) {
-                Some(reason) => println!("allowed: {name}: {reason}"),
-                None => println!("not allowed by {}: {name}", exceptions::FILE),
-            }
-        }
+    let mut commands = on_loopback("test(/^readme::/)");
+    commands.variables.push(of_baseline.clone());
+    commands.run_step(&mut steps, "commands of the manual");
+
+    let name = format!("build {}", baseline::COMMIT);
+    if let Some(dir) = steps.run(&name, || binaries::provide(&upgraded(&chosen))) {
+        let mut upgrades = on_loopback("test(/^upgrade::/)");
+        upgrades
+            .variables
+            .push((baseline::BINARIES, dir.display().to_string()));
+        upgrades.run_step(&mut steps, "rolling upgrades");
     }
-    println!(
-        "The binaries of {LAST_RELEASE} are in {}",
-        release.binaries().display()
-    );
-    Ok(is_success)
+
+    if !args.no_containers
+        && let Some(mut commands) = steps.run("images", || in_containers(&chosen))
+    {
+        commands.variables.push(of_baseline);
+        commands.run_step(&mut steps, "commands of the manual in containers");
+    }
+    Ok(steps.finish())
 }
 
-/// Replaces the members of a running leader-elector cluster by today's binary, and back.
-fn test_upgrade(steps: &mut Steps, from: &Checkout, images: &[String]) {
-    let name = format!("{ELECTOR} of {}, for upgrade.rs", from.commit);
-    let Some(old_binary) = steps.run(&name, || from.binary(ELECTOR)) else {
-        return;
-    };
-    let mut arguments = vec![
-        format!("--features={UPGRADE_FEATURE}"),
-        "--test=it".to_owned(),
-        format!("--filterset=package(={ELECTOR}) & test(/^upgrade::/)"),
-    ];
-    // Another set of packages would compile the dependencies again, with other features.
-    arguments.extend(images.iter().map(|image| format!("--package={image}")));
-    let mut nextest = Nextest::new("default", arguments);
-    nextest.variables = vec![("OLD_LEADER_ELECTOR", old_binary.display().to_string())];
-    nextest.run(steps);
+/// Builds the images, and returns the tests that follow their pages.
+fn in_containers(chosen: &[String]) -> Result<Nextest> {
+    let (mut tests, needed) = end_to_end::tests_counted_for(chosen)?;
+    end_to_end::prepare()?;
+    images::build(&needed, dist::TEST)?;
+    let filter = ["--ignore-default-filter", "--filterset", IN_CONTAINERS];
+    tests.arguments.extend(filter.map(String::from));
+    Ok(tests)
 }

@@ -17,7 +17,7 @@ const OF_THE_COMPOSE_GUIDE: &[&str] = &[
 
 /// Filters for the tests that belong to no recipe, with the images that each runs. The tests that run all images
 /// together are not listed, so no selection of images includes them.
-const OTHER_TESTS: [(&str, &[&str]); 15] = [
+const OTHER_TESTS: [(&str, &[&str]); 14] = [
     ("manual::scheduled_job::", &["leader-elector"]),
     ("manual::breakages::of_", OF_THE_COMPOSE_GUIDE),
     ("manual::compose_guide::", OF_THE_COMPOSE_GUIDE),
@@ -29,10 +29,6 @@ const OTHER_TESTS: [(&str, &[&str]); 15] = [
     ("applications::jvm", &["container-init", "metrics-adapter"]),
     ("applications::nginx", &["log-sidecar"]),
     ("applications::shell_script", &["leader-elector"]),
-    (
-        "applications::standard_output",
-        &["container-init", "log-sidecar"],
-    ),
     ("applications::the_first_example", &["metrics-adapter"]),
     ("copies::", &["workqueue-worker"]),
     ("lost_network::", &["ambassador-proxy"]),

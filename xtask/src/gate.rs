@@ -14,8 +14,7 @@ use crate::test::ALL_TARGETS;
 use crate::{candidate, dist, end_to_end, images, setup, virtual_machine};
 
 /// The integration tests that run the binaries in `TEST_BINARIES`.
-pub(crate) const OF_ANY_BUILD: &str =
-    "binary(=it) & test(/^(behaviour|management|offered|released)::/)";
+pub(crate) const OF_ANY_BUILD: &str = "binary(=it) & test(/^(behaviour|management|released)::/)";
 /// The tests in containers that only `soak` runs.
 const LONG: &str = "test(/^(document_search::soak|overload)::/)";
 /// The tests in containers that break a printed setup.
@@ -84,7 +83,7 @@ pub(crate) struct Args {
 pub(crate) enum Part {
     /// The slow tests, with debug builds.
     Slow,
-    /// The conformance tests and the compatibility records, with the shipped binaries.
+    /// The conformance tests and the stored samples, with the shipped binaries.
     Binaries,
     /// The recipes and the manual's guides, with the shipped images.
     Images,
@@ -127,7 +126,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         tests
             .variables
             .extend(["TEST_SEED", "PROPTEST_RNG_SEED"].map(|it| (it, "1".to_owned())));
-        tests.run_step(&mut steps, name, &[]);
+        tests.run_step(&mut steps, name);
     }
     Ok(steps.finish())
 }
@@ -194,7 +193,7 @@ fn in_containers(chosen: &[String], profile: &str, filter: &str) -> Result<Nexte
 }
 
 /// A filter of nextest for the crates of these images.
-fn packages_of(images: &[String]) -> String {
+pub(crate) fn packages_of(images: &[String]) -> String {
     let names = Selection {
         images: images.to_vec(),
     }

@@ -1,6 +1,7 @@
-//! `lint`: checks formatting, licences, Rust, Python, the links of the manual and the documentation of the crates.
+//! `lint`: checks formatting, licences, Rust, Python, the workflows, the links of the manual and the documentation of the crates.
 
 mod python;
+mod workflows;
 
 use anyhow::Result;
 
@@ -21,9 +22,7 @@ pub(crate) fn run(selection: &Selection) -> Result<bool> {
         clippy.arg("--package=e2e");
     }
     clippy.args(["--features", "e2e/release"]);
-    if images.iter().any(|image| image == "leader-elector") {
-        clippy.args(["--features", compat::UPGRADE_FEATURE]);
-    }
+    clippy.args(compat::upgrade_features(&images));
     for image in &selection.images {
         if e2e::root().join(format!("images/{image}/fuzz")).exists() {
             clippy.arg(format!("--package={image}-fuzz"));
@@ -50,6 +49,7 @@ pub(crate) fn run(selection: &Selection) -> Result<bool> {
         run_command(&mut cargo(&["fmt", "--all", "--check"]))
     });
     steps.run("python", || python::check(&e2e::root()));
+    steps.run("workflows", || workflows::check(&e2e::root()));
     steps.run("links", site::run);
     steps.run("deny", || run_command(&mut deny));
     steps.run("clippy", || run_command(&mut clippy));

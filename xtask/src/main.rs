@@ -27,7 +27,6 @@ mod kubernetes;
 mod lint;
 mod new_image;
 mod nextest;
-mod offered;
 mod pictures;
 mod process;
 mod recipes;
@@ -93,7 +92,7 @@ enum Task {
     Lint(Selection),
     /// Run all pre-merge checks: `cargo test`, test, lint, e2e and kubernetes --short.
     Ci(ci::Args),
-    /// Run the integration tests of the last released commit against today's binaries.
+    /// Test the baseline's stored samples, manual and rolling upgrades with today's binaries.
     Compat(compat::Args),
     /// Run the README's commands and `test` in a minimal container of Debian 13.
     Fresh,
@@ -118,8 +117,6 @@ enum Task {
     Site,
     /// Take the screenshots of the manual.
     Pictures(Selection),
-    /// Add new flags, configuration keys, routes and metrics to the lists that later versions must keep.
-    Offered(offered::Args),
 }
 
 fn main() -> ExitCode {
@@ -151,7 +148,6 @@ fn main() -> ExitCode {
         Task::Docs => docs::run().map(done),
         Task::Site => site::run().map(done),
         Task::Pictures(selection) => pictures::run(&selection).map(done),
-        Task::Offered(args) => offered::run(&args).map(done),
     };
     match result {
         Ok(true) => ExitCode::SUCCESS,

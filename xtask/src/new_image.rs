@@ -4,8 +4,8 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::docs;
 use crate::process::all_images;
-use crate::{docs, offered};
 
 /// The path and text of each new file. `{name}` and other names in braces are replaced.
 const FILES: [(&str, &str); 17] = [
@@ -142,7 +142,6 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let ports = fill(PORT_ROWS, &values);
     add_after_images("docs/operate/README.md", "| Admin |", &ports)?;
     docs::of_images(std::slice::from_ref(name))?;
-    offered::add_to_lists(std::slice::from_ref(name))?;
     println!("\nNext: CONTRIBUTING.md, \"Adding an image\"; cargo xtask ci --image {name}");
     Ok(())
 }

@@ -4,7 +4,6 @@ mod leftovers;
 mod report;
 mod shard;
 
-use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -22,18 +21,14 @@ pub(crate) struct Nextest {
     pub(crate) arguments: Vec<String>,
     /// Environment variables of the tests.
     pub(crate) variables: Vec<(&'static str, String)>,
-    /// Root directory of the workspace that has the tests.
-    pub(crate) workspace: PathBuf,
 }
 
 impl Nextest {
-    /// Tests of this workspace.
     pub(crate) fn new(profile: &'static str, arguments: Vec<String>) -> Self {
         Self {
             profile,
             arguments,
             variables: Vec::new(),
-            workspace: e2e::root(),
         }
     }
 
@@ -49,19 +44,12 @@ impl Nextest {
 
     /// Runs the tests after [`Nextest::build`]. Returns the report, unless no test has run.
     pub(crate) fn run_built(&self, steps: &mut Steps) -> Option<Report> {
-        self.run_step(steps, "tests", &[])
+        self.run_step(steps, "tests")
     }
 
-    /// Like [`Nextest::run_built`], with a name for the step. The tests with these [names](Report::failed) may fail.
-    pub(crate) fn run_step(
-        &self,
-        steps: &mut Steps,
-        name: &str,
-        may_fail: &[&str],
-    ) -> Option<Report> {
-        let path = self
-            .workspace
-            .join(format!("target/nextest/{}/junit.xml", self.profile));
+    /// Like [`Nextest::run_built`], with a name for the step.
+    pub(crate) fn run_step(&self, steps: &mut Steps, name: &str) -> Option<Report> {
+        let path = e2e::root().join(format!("target/nextest/{}/junit.xml", self.profile));
         // The report of an earlier run must not be taken for that of this one. There may be none.
         let _ = std::fs::remove_file(&path);
         let mut report = None;
@@ -84,12 +72,11 @@ impl Nextest {
                 "tests have left processes behind, which were killed:\n{}",
                 leftovers.join("\n")
             );
-            let mut failed = report.failed();
+            let failed = report.failed();
             ensure!(
                 is_success || !failed.is_empty(),
                 "nextest has failed; see its output for the reason"
             );
-            failed.retain(|name| !may_fail.contains(&name.as_str()));
             ensure!(
                 failed.is_empty(),
                 "these tests have failed:\n{}",
@@ -102,10 +89,7 @@ impl Nextest {
 
     fn command(&self) -> Command {
         let mut command = cargo(&["nextest", "run", "--profile", self.profile]);
-        command
-            .current_dir(&self.workspace)
-            .args(&self.arguments)
-            .envs(self.variables.clone());
+        command.args(&self.arguments).envs(self.variables.clone());
         command
     }
 }

@@ -19,7 +19,7 @@ use crate::process::command;
 use crate::steps::Steps;
 
 /// The Python packages with the linter and the type checker for Python.
-pub(crate) const RUFF: &str = "ruff==0.17.8";
+pub(crate) const RUFF: &str = "ruff==0.17.9";
 pub(crate) const MYPY: &str = "mypy==2.5.0";
 
 /// Installs everything that CI needs, and goes on after a failure. Returns whether all steps have succeeded.
@@ -148,6 +148,6 @@ fn is_root() -> bool {
         .is_ok_and(|output| output.stdout.trim_ascii() == b"0")
 }
 
-fn on_path(program: &str) -> bool {
+pub(crate) fn on_path(program: &str) -> bool {
     testing::needs::find(program).is_some()
 }

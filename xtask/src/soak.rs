@@ -1,6 +1,6 @@
 //! `soak`: runs the tests that take too long for `ci`. Each run prints its first seed, which is random.
 //!
-//! The tests in containers and in the virtual machine, the compatibility records and the conformance tests run the
+//! The tests in containers and in the virtual machine, the stored samples and the conformance tests run the
 //! binaries that a release ships.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -300,6 +300,6 @@ impl Run {
             "TEST_SEED={seed} {variable}={value} cargo nextest run -P soak {}",
             self.tests
         );
-        tests.run_step(steps, &name, &[]);
+        tests.run_step(steps, &name);
     }
 }

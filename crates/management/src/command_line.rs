@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fmt::Debug;
 use std::path::Path;
 
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches as _, Subcommand as _};
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches as _, Subcommand as _};
 use operator_tools::pod::memory;
 use operator_tools::{ctl, healthcheck, replicate};
 use settings::{
@@ -103,17 +103,9 @@ pub fn command<A: ImageArgs>(image: &Image) -> Command {
         // `load` reads the rest of the command line with a command of its own.
         .subcommand(ctl::command().defer(|command| help::show_only(command, &[])))
         .subcommand(
-            Command::new("check")
-                .about(
-                    "Validate the configuration without starting: exit code 0 if valid, 2 if not",
-                )
-                .arg(
-                    Arg::new("keys")
-                        .long("keys")
-                        .action(ArgAction::SetTrue)
-                        .hide(true)
-                        .help("Print every key that this configuration file may have"),
-                ),
+            Command::new("check").about(
+                "Validate the configuration without starting: exit code 0 if valid, 2 if not",
+            ),
         );
     // The description comes last, because a derived type would replace it with its doc comment.
     let command = A::Subcommand::augment_subcommands(command).about(image.about);
@@ -211,11 +203,6 @@ pub fn load_with_ctl<A: ImageArgs, C: clap::Subcommand + ctl::ImageCommand>(
         }
     };
     let config = command_line.config_path(&typed);
-    if let Some(("check", matches)) = typed.subcommand()
-        && matches.get_flag("keys")
-    {
-        settings::record_known_keys();
-    }
     if let Some(("healthcheck", matches)) = typed.subcommand() {
         let settings = config.and_then(|path| file(&path).ok()).unwrap_or_default();
         let request = healthcheck_request(&command_line, &typed, matches, &settings);

@@ -16,14 +16,9 @@ use telemetry::Metric;
 use crate::command_line::bare_command;
 pub use crate::runtime::PLACEHOLDER_IMAGE;
 
-mod offered;
 #[cfg(test)]
 mod tests;
 
-pub use offered::offered;
-
-/// Name of the marker for the list that [`offered`] returns. Only tests use this marker; the pages do not have it.
-const OFFERED: &str = "offered";
 const FLAG_COLUMNS: [&str; 3] = ["Flag", "Default", "Meaning"];
 
 /// The error for a page that lacks the markers of a table.
@@ -95,12 +90,7 @@ pub fn reference_page(
         spliced => spliced?,
     };
 
-    let text = splice(&text, "metrics", &metrics_table(metrics))?;
-    if text.contains(&format!("<!-- generated:{OFFERED} -->")) {
-        splice(&text, OFFERED, &offered(image, command, endpoints, metrics))
-    } else {
-        Ok(text)
-    }
+    splice(&text, "metrics", &metrics_table(metrics))
 }
 
 /// Renders a table of all visible long flags, with short form, default and meaning.

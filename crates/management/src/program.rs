@@ -81,7 +81,6 @@ pub fn main<A: ImageArgs>(
             for warning in settings::take_path_warnings() {
                 print_warning(image, &warning);
             }
-            print_known_keys();
             if code == ExitCode::SUCCESS && network_loss::has_ended_process() {
                 // The restart policy `on-failure` needs a code other than 0.
                 return ExitCode::FAILURE;
@@ -110,15 +109,6 @@ fn run_checked<A: ImageArgs>(
 fn print_warning(image: &Image, warning: &str) {
     // A closed stream does not change the result of the command.
     let _ = writeln!(std::io::stderr(), "{}: warning: {warning}", image.name);
-}
-
-/// Prints the keys that `check --keys` has recorded.
-fn print_known_keys() {
-    let mut stdout = std::io::stdout().lock();
-    for key in settings::known_keys().into_iter().flatten() {
-        // Ignore a closed pipe: the reader does not want more lines.
-        let _ = writeln!(stdout, "key {key}");
-    }
 }
 
 /// Whether the error comes from a wrong configuration. [`StartError::Config`] is matched separately, because it is

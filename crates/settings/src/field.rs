@@ -13,7 +13,7 @@ pub(crate) use self::deserializer::{DEFERRED, EXACT_TEXT, FILE_PATH};
 use crate::secret::{may_have_secret, secret_name};
 use crate::yaml::{Key, Node, Value};
 use crate::{ConfigError, Environment, Expected, Location, ProcessEnvironment, Secret};
-use crate::{known, look_alike, number, one_of, path};
+use crate::{look_alike, number, one_of, path};
 
 /// A value in a YAML file, with the path of keys that leads to it.
 ///
@@ -184,7 +184,6 @@ impl<'a> Field<'a> {
     fn note_known(&self, name: &str) {
         if let Value::Map(map) = &self.node.value {
             map.looked_up.borrow_mut().insert(name.to_owned());
-            known::note(|| self.below(name));
         }
     }
 

@@ -25,7 +25,6 @@ mod image;
 mod layers;
 
 mod field;
-mod known;
 mod look_alike;
 mod spelling;
 pub mod values;
@@ -55,7 +54,6 @@ pub use file_settings::{
 };
 pub use files::{ensure_writable, explain_denied, file_in_place_of_dir, read_text};
 pub use image::Image;
-pub use known::{keys as known_keys, record as record_known_keys};
 pub use layers::{flag_value, settable};
 pub use log_format::LogFormat;
 pub use path::take_warnings as take_path_warnings;

@@ -68,15 +68,6 @@ patches:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/leader-exec=enabled
       annotationSelector: container-patterns/exec=missing
-  # The user has switched the label off since leader-elector wrapped the command.
-  - patch: |
-      - {op: remove, path: /spec/template/spec/containers/0/command/0}
-      - {op: remove, path: /spec/template/spec/containers/0/command/0}
-      - {op: remove, path: /spec/template/spec/containers/0/command/0}
-    target:
-      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
-      labelSelector: container-patterns/leader-exec!=enabled
-      annotationSelector: container-patterns/exec=present
   - patch: |
       - {op: remove, path: /metadata/annotations/container-patterns~1exec}
     target:

@@ -15,8 +15,7 @@ pub fn program_under_test(built: &Path) -> PathBuf {
 /// The directory `TEST_BINARIES`, if this variable is set. A relative path starts at the root of the workspace.
 #[must_use]
 pub fn other_binaries() -> Option<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    std::env::var_os("TEST_BINARIES").map(|dir| root.join(dir))
+    std::env::var_os("TEST_BINARIES").map(|dir| crate::repository().join(dir))
 }
 
 /// Whether cargo has built this binary together with the running test, which is in the directory `deps` beside it.

@@ -12,6 +12,7 @@
 //! ```
 
 mod admin_access;
+mod baseline_manual;
 mod browser;
 mod ctl;
 mod drain;
@@ -23,7 +24,6 @@ mod instance;
 mod limits;
 mod log;
 mod neighbours;
-mod offered;
 mod page;
 mod pages;
 mod pause;
@@ -44,6 +44,7 @@ use std::path::{Path, PathBuf};
 pub use admin_access::{
     admin_socket_on_a_file, headers_of_the_admin_port, token_file_that_becomes_a_pipe,
 };
+pub use baseline_manual::manual_of_the_baseline_holds;
 pub use browser::browser_on_another_machine;
 pub use ctl::{
     ctl_commands_and_exit_codes, ctl_finds_the_process, support_bundle, tokens_have_scopes,
@@ -71,7 +72,6 @@ pub use neighbours::{
     commands_stay_in_their_container, named_port_that_is_taken,
     names_are_found_without_modules_of_the_system,
 };
-pub use offered::interface_offered_by_released_versions;
 pub use page::page_in_a_browser;
 pub use pages::{
     invalid_log_filter, metrics_as_prometheus_wants_them, readme_is_fresh, version_names_the_commit,
@@ -232,7 +232,7 @@ macro_rules! conformance {
             default_ports_are_in_the_manual
             every_url_setting_is_listed
             help_is_readable_and_its_examples_work
-            interface_offered_by_released_versions
+            manual_of_the_baseline_holds
             secrets_in_urls_are_not_shown
             version_names_the_commit
         }

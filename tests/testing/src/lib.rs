@@ -4,6 +4,7 @@
 //! This crate depends on no image. Each image describes itself to [`mod@conformance`] in its file
 //! `tests/it/management.rs`, and so gets every shared test that is added later.
 
+pub mod baseline;
 pub mod binaries;
 pub mod cache;
 pub mod child;
@@ -20,7 +21,6 @@ pub mod java;
 pub mod limits;
 pub mod needs;
 pub mod networks;
-pub mod offered;
 pub mod port;
 pub mod process_tree;
 pub mod promtool;
@@ -55,4 +55,9 @@ pub fn cache_dir() -> std::path::PathBuf {
         _ => std::env::home_dir().unwrap().join(".cache"),
     };
     caches.join("container-patterns")
+}
+
+/// The root directory of the repository.
+fn repository() -> std::path::PathBuf {
+    std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }

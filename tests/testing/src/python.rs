@@ -12,6 +12,7 @@ use crate::{needs, skip};
 pub const PROMETHEUS_CLIENT: &str = "prometheus_client==0.27.0";
 
 /// Packages with which ordinary applications use Redis. Celery's kombu needs `packaging`, but does not say so.
+/// Django stays at 5.2 in all tests, because version 6 needs a newer Python than that of Debian 12.
 pub const REDIS_APPLICATIONS: &str = "celery==5.7.0 django==5.2.20 \
      kombu==5.7.0 packaging==26.4 python-redis-lock==4.0.1 redis==8.2.1 rq==3.1.0";
 
@@ -24,10 +25,11 @@ pub const MEMCACHED_APPLICATIONS: &str = "django==5.2.20 pymemcache==4.0.0";
 
 /// Packages for `moto_server`, which imitates S3. The extra `server` would add those for all other services of AWS,
 /// which take minutes to install on a busy machine.
-pub const MOTO: &str = "moto[s3]==5.2.7 flask==3.1.3 flask-cors==6.0.5";
+pub const MOTO: &str = "moto[s3]==5.2.7 flask==3.1.3 flask-cors==6.1.0";
 
 /// Packages for DuckDB, and the client with which it reads S3 if it cannot download its extension `httpfs`.
-pub const DUCKDB: &str = "duckdb==2.0.0 s3fs==2026.9.0 aiobotocore==3.10.0";
+/// `s3fs` does not accept `aiobotocore` 4.
+pub const DUCKDB: &str = "duckdb==2.0.1 s3fs==2027.1.0 aiobotocore==3.12.0";
 
 /// Arguments of pip. Python compiles the few modules that a test uses when it imports them.
 const INSTALL: [&str; 4] = [

@@ -37,7 +37,7 @@ pub struct Example {
 pub fn pages(image: &str) -> Vec<String> {
     let dir = format!("docs/{image}");
     let mut pages = Vec::new();
-    for entry in std::fs::read_dir(in_repository(&dir)).unwrap() {
+    for entry in std::fs::read_dir(source().join(&dir)).unwrap() {
         pages.push(format!("{dir}/{}", entry.unwrap().file_name().display()));
     }
     pages.retain(|page| page.ends_with(".md") && !page.ends_with("/quickstart.md"));
@@ -62,13 +62,13 @@ pub fn manual(image: &str) -> String {
 /// The page cannot be read.
 #[must_use]
 pub fn read(page: &str) -> String {
-    std::fs::read_to_string(in_repository(page)).unwrap_or_else(|error| panic!("{page}: {error}"))
+    std::fs::read_to_string(source().join(page)).unwrap_or_else(|error| panic!("{page}: {error}"))
 }
 
-fn in_repository(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../..")
-        .join(path)
+/// The directory whose pages the tests follow: that in the variable `TEST_MANUAL`, or else the repository.
+#[must_use]
+pub fn source() -> PathBuf {
+    std::env::var_os("TEST_MANUAL").map_or_else(crate::repository, PathBuf::from)
 }
 
 /// The examples of all [`pages`] of an image, in their order. `program` is the built program, which has the name of

@@ -4,8 +4,8 @@
 //! the version of this commit left behind. `EXPECTED` is a [transcript](crate::transcript) of the commands that open
 //! it, which run in the unpacked directory. [`crate::released!`] makes a test of each sample.
 //!
-//! A change that makes such a test fail would hurt users when they upgrade. Let the program read the old
-//! format too, and leave the sample as it is.
+//! If such a test fails, let the program read the old format too. `EXPECTED` may follow a renamed flag or a reworded
+//! message, but the sample and its data never change.
 //!
 //! For a sample of another version, stop or kill that version and pack its directory with
 //! `tar -C DIR -czf state.tar.gz .`. It must not contain the name of a person or a path of your machine.

@@ -22,6 +22,8 @@ pub enum Equipment {
     KubernetesNode,
     /// A compiler and an emulator for aarch64.
     Aarch64Tools,
+    /// The baseline's commit, which a shallow clone and a source archive lack.
+    GitHistory,
 }
 
 /// Marks the running test as skipped. The caller must return without testing anything.
@@ -69,6 +71,7 @@ pub fn for_lack_of(equipment: Equipment) {
     let name = match equipment {
         Equipment::KubernetesNode => "a Kubernetes node",
         Equipment::Aarch64Tools => "tools for aarch64",
+        Equipment::GitHistory => "the Git history of the baseline (`git fetch --unshallow`)",
     };
     mark(format!("it needs {name}"));
 }

@@ -12,9 +12,8 @@
 //! `functions.sh` in the temporary directory. Commands may start processes in the background, which are killed at the
 //! end.
 //!
-//! The transcripts in `images/IMAGE/tests/behaviour/` have ordinary inputs, and the outputs that released versions give
-//! for them. A change that makes one fail would hurt users when they upgrade. [`crate::behaviour!`] makes a test of
-//! each.
+//! The transcripts in `images/IMAGE/tests/behaviour/` have ordinary inputs, and the outputs for them.
+//! [`crate::behaviour!`] makes a test of each.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;

@@ -43,17 +43,6 @@ struct Case {
     output: String,
     #[serde(default, rename = "system-err")]
     error_output: String,
-    /// The other failed attempts of a test that was repeated.
-    #[serde(default, rename = "flakyFailure", alias = "rerunFailure")]
-    attempts: Vec<Attempt>,
-}
-
-#[derive(Deserialize)]
-struct Attempt {
-    #[serde(default, rename = "system-out")]
-    output: String,
-    #[serde(default, rename = "system-err")]
-    error_output: String,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -154,20 +143,13 @@ impl Report {
             .collect()
     }
 
-    /// The whole output of each failed attempt, even if its test has passed when it was repeated.
+    /// The whole output of each failed test.
     pub(super) fn output_of_failures(&self) -> String {
         let mut text = String::new();
         for case in &self.0 {
             let title = format!("=== {} {} ===", case.binary, case.name);
             if case.outcome() == Outcome::Failed {
                 let _ = writeln!(text, "{title}\n{}\n{}", case.output, case.error_output);
-            }
-            for attempt in &case.attempts {
-                let _ = writeln!(
-                    text,
-                    "{title}\n{}\n{}",
-                    attempt.output, attempt.error_output
-                );
             }
         }
         text
@@ -262,22 +244,16 @@ stack backtrace:
     }
 
     #[test]
-    fn the_output_of_every_failed_attempt_is_kept() {
+    fn the_output_of_every_failed_test_is_kept() {
         let junit = r#"<testsuites><testsuite>
             <testcase name="red" classname="a" time="3"><failure/>
-              <rerunFailure>why<system-err>again</system-err></rerunFailure>
               <system-out>seed</system-out><system-err>panic</system-err></testcase>
-            <testcase name="racy" classname="a" time="2">
-              <flakyFailure>why<system-err>503</system-err></flakyFailure><system-out>ok</system-out></testcase>
             <testcase name="green" classname="a" time="1"><system-out>ok</system-out></testcase>
             </testsuite></testsuites>"#;
 
         let report = Report::parse(junit).unwrap();
         assert_eq!(report.failed(), ["a red"]);
-        assert_eq!(
-            report.output_of_failures(),
-            "=== a red ===\nseed\npanic\n=== a red ===\n\nagain\n=== a racy ===\n\n503\n"
-        );
+        assert_eq!(report.output_of_failures(), "=== a red ===\nseed\npanic\n");
     }
 
     #[test]

@@ -15,10 +15,6 @@ impl Shard {
     pub(crate) fn argument(self) -> String {
         format!("--partition=count:{}/{}", self.number, self.count)
     }
-
-    pub(crate) fn is_last(self) -> bool {
-        self.number == self.count
-    }
 }
 
 impl FromStr for Shard {

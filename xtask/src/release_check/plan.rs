@@ -10,15 +10,13 @@ use crate::process::cargo;
 use crate::target::{self, Target};
 use crate::{ci, dist};
 
-const COMPAT_SHARDS: u32 = 2;
 const KUBERNETES_SHARDS: u32 = 2;
 /// Prefixes of the variables that would change what a step builds, runs or accepts.
-const OVERRIDES: [&str; 8] = [
+const OVERRIDES: [&str; 7] = [
     dist::COMMIT,
     "CARGO_PROFILE_",
     "DOCS_WRITE",
     "NEXTEST_",
-    "OFFERED_ADD",
     "PROPTEST_",
     "TEST_",
     "UPDATE_EXPECT",
@@ -42,10 +40,7 @@ pub(super) enum Role {
 pub(super) fn steps() -> Result<Vec<Step>> {
     let native = [Target::of_this_machine()?];
     let mut steps = steps_of_ci();
-    for number in 1..=COMPAT_SHARDS {
-        let command = format!("xtask compat --shard {number}/{COMPAT_SHARDS}");
-        steps.push(Step::test(&format!("compat-{number}"), &[], &command));
-    }
+    steps.push(Step::test("compat", &[], "xtask compat"));
 
     steps.extend(target::ALL.map(Step::build));
     steps.push(Step::test(

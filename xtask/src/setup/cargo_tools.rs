@@ -9,7 +9,7 @@ use crate::process::{cargo, cargo_home, output_of, run as run_command};
 /// A program `cargo-NAME`, which has the same name on conda-forge and on crates.io.
 pub(super) struct CargoTool {
     name: &'static str,
-    /// The version to install.
+    /// The version to install: the newest that was tested from conda-forge, because compiling takes minutes.
     version: &'static str,
     /// Arguments of cargo that succeed if the machine has a suitable version already.
     trial: &'static [&'static str],

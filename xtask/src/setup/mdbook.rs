@@ -8,6 +8,7 @@ use anyhow::Result;
 use super::conda;
 use crate::process::{cargo, run as run_command};
 
+/// The newest version that was tested from conda-forge. Compiling a later one would take minutes.
 const VERSION: &str = "0.5.2";
 
 /// Returns the path of the program, which is downloaded or compiled if the cache lacks it.

@@ -5,7 +5,6 @@ mod components;
 mod compose_versions;
 mod helm;
 mod kustomize;
-mod log_stdout;
 mod manifests;
 mod pages;
 

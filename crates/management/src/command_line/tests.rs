@@ -31,7 +31,7 @@ struct Own {
     #[arg(long)]
     chatty: bool,
     /// Say it louder
-    #[arg(short, long, action = ArgAction::Count)]
+    #[arg(short, long, action = clap::ArgAction::Count)]
     verbose: u8,
     /// Others
     #[arg(long, value_name = "NAME")]

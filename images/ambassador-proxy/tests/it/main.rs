@@ -29,7 +29,6 @@ mod management;
 mod memcached;
 mod memory;
 mod networks;
-mod offered;
 mod own_connections;
 mod passthrough;
 mod pause;

@@ -20,7 +20,6 @@ mod logs_dir;
 mod management;
 mod metrics;
 mod networks;
-mod offered;
 mod orphans;
 mod pause;
 mod pod;

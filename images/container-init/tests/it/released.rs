@@ -1,4 +1,4 @@
-//! Saved states that released versions have left behind.
+//! Saved states that earlier commits have stored.
 
 testing::released!(
     env!("CARGO_BIN_EXE_container-init");
@@ -11,4 +11,5 @@ testing::released!(
     unread_states_in_88e3810: "88e3810/unread-states",
     saved_state_in_8f1e6d0: "8f1e6d0/saved-state",
     skipped_save_in_c8a1fb6: "c8a1fb6/skipped-save",
+    shrunk_and_failed_in_13b9f1e: "13b9f1e/shrunk-and-failed",
 );

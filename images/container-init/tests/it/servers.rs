@@ -12,7 +12,7 @@ use testing::{Child, Signal, child, free_address, free_port, http, readme, wait}
 
 use crate::wrapped::{BINARY, Wrapped};
 
-const GUNICORN: &str = "gunicorn==23.0.0";
+const GUNICORN: &str = "gunicorn==27.0.1";
 const APPLICATION: &str = "
 import os, time
 def application(environment, respond):

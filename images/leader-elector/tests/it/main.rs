@@ -28,7 +28,6 @@ mod lost;
 mod management;
 mod members;
 mod networks;
-mod offered;
 mod pause;
 mod pods;
 mod printed_setups;

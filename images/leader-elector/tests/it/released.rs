@@ -1,4 +1,4 @@
-//! Data directories that released versions have left behind.
+//! Data directories that earlier commits have stored.
 
 testing::released!(
     env!("CARGO_BIN_EXE_leader-elector");
@@ -23,4 +23,7 @@ testing::released!(
     exec_killed_in_8f1e6d0: "8f1e6d0/exec-killed",
     recovered_with_old_majority_in_8f1e6d0: "8f1e6d0/recovered-with-old-majority",
     granted_from_queue_killed_in_c8a1fb6: "c8a1fb6/granted-from-queue-killed",
+    group_killed_in_13b9f1e: "13b9f1e/group-killed",
+    scheduled_job_killed_in_13b9f1e: "13b9f1e/scheduled-job-killed",
+    single_clean_in_13b9f1e: "13b9f1e/single-clean",
 );

@@ -1,7 +1,7 @@
-//! Upgrades from a released version, and back to it.
+//! Rolling upgrades from the baseline.
 //!
-//! These tests need the old binary, so they exist only with the feature `old-binary`. `cargo xtask compat` builds the
-//! first and the last released commit, and runs the tests with each binary in `OLD_LEADER_ELECTOR`.
+//! These tests need the baseline's binary, so they exist only with the feature `old-binary`. `cargo xtask compat` builds
+//! that binary, and runs them.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -24,11 +24,8 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// How long the leases last. A client that gets no response for this time has lost its lease.
 const TTL: Duration = Duration::from_secs(4);
 
-/// The binary of the released version.
 fn old_binary() -> PathBuf {
-    let path = std::env::var_os("OLD_LEADER_ELECTOR");
-    path.expect("OLD_LEADER_ELECTOR must be the path of the old binary")
-        .into()
+    testing::baseline::binary("leader-elector")
 }
 
 /// Clients that use a group while its members are replaced, and the results that they count.
@@ -151,7 +148,7 @@ fn addresses(group: &Group) -> [SocketAddr; 3] {
 }
 
 #[test]
-fn a_group_is_upgraded_member_by_member_and_back() {
+fn a_group_is_upgraded_member_by_member() {
     let old = old_binary();
     let mut group = Group::prepare(3, &[]);
     for number in 0..3 {
@@ -171,16 +168,14 @@ fn a_group_is_upgraded_member_by_member_and_back() {
         }
         clients.wait_for_progress();
 
-        for program in [Path::new(BINARY), &old] {
-            for number in 0..3 {
-                group.kill(number);
-                group.launch_binary(program, number);
-                group.introduce();
-                group.await_ready(number);
-                *clients.members.lock() = addresses(&group);
-                clients.wait_for_progress();
-                assert!(running.iter().all(|client| !client.is_finished()));
-            }
+        for number in 0..3 {
+            group.kill(number);
+            group.launch(number);
+            group.introduce();
+            group.await_ready(number);
+            *clients.members.lock() = addresses(&group);
+            clients.wait_for_progress();
+            assert!(running.iter().all(|client| !client.is_finished()));
         }
     });
     println!(
@@ -196,9 +191,6 @@ fn an_old_majority_rejoins_whichever_version_has_recovered() {
     let old = old_binary();
     let current = Path::new(BINARY);
     for (recovering, returning) in [(current, &*old), (&*old, current)] {
-        if recovering == old && !can_recover(&old) {
-            continue;
-        }
         let (mut group, lease) = recovered_group(recovering, &[]);
         run_old_majority(&mut group, returning, r#"{"ttl_ms":2000}"#);
         group.launch(0);
@@ -207,7 +199,7 @@ fn an_old_majority_rejoins_whichever_version_has_recovered() {
     }
 }
 
-/// The versions differ in when the lease of a waiting candidate starts to count, and the Raft leader's opinion ends it.
+/// The Raft leader ends a lease, so both versions must agree on when that of a waiting candidate starts to count.
 #[test]
 fn a_lease_from_the_queue_lasts_until_its_deadline_whichever_version_leads_the_group() {
     let old = old_binary();
@@ -251,16 +243,6 @@ fn check_deadline_after_waiting(election: &str, member: SocketAddr, other_member
 
     let deadline = Duration::from_nanos(lease["deadline_boottime_ns"].as_u64().unwrap());
     assert!(Boottime::now() >= Boottime(deadline), "{lease}");
-}
-
-/// The first release has no recovery.
-fn can_recover(binary: &Path) -> bool {
-    let mut group = Group::prepare(3, &[]);
-    (0..3).for_each(|number| group.launch_binary(binary, number));
-    group.introduce();
-    group.await_ready(0);
-    let response = http::post(group.member(0).admin, "/mgmt/v1/cluster/recover", "");
-    response.unwrap().status != 404
 }
 
 /// Sets a flag when it is dropped.

@@ -26,7 +26,6 @@ mod in_place;
 mod lifecycle;
 mod management;
 mod networks;
-mod offered;
 mod old_archive;
 mod outages;
 mod pods;

@@ -1,4 +1,4 @@
-//! Logs, journals and stores that released versions have left behind.
+//! Logs, journals and stores that earlier commits have stored.
 
 use testing::file_system::{self, Property};
 
@@ -43,4 +43,7 @@ testing::released!(
     time_format_killed_in_88e3810: "88e3810/time-format-killed",
     repeated_hour_killed_in_8f1e6d0: "8f1e6d0/repeated-hour-killed",
     full_volume_killed_in_c8a1fb6: "c8a1fb6/full-volume-killed",
+    logs_dir_killed_in_13b9f1e: "13b9f1e/logs-dir-killed",
+    repaired_clean_in_13b9f1e: "13b9f1e/repaired-clean",
+    spelled_times_killed_in_13b9f1e: "13b9f1e/spelled-times-killed",
 );

@@ -20,7 +20,6 @@ mod jvm_metrics;
 mod management;
 mod memory;
 mod networks;
-mod offered;
 mod openmetrics;
 mod otlp;
 mod pause;

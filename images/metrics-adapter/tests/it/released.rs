@@ -1,4 +1,4 @@
-//! Saved states that released versions have left behind.
+//! Saved states that earlier commits have stored.
 
 testing::released!(
     env!("CARGO_BIN_EXE_metrics-adapter");
@@ -8,4 +8,5 @@ testing::released!(
     saved_state_in_88e3810: "88e3810/saved-state",
     saved_state_in_8f1e6d0: "8f1e6d0/saved-state",
     outdated_state_in_c8a1fb6: "c8a1fb6/outdated-state",
+    otlp_saved_state_in_13b9f1e: "13b9f1e/otlp-saved-state",
 );

@@ -20,7 +20,6 @@ mod mergers;
 mod merging;
 mod mounted;
 mod networks;
-mod offered;
 mod operation;
 mod outcomes;
 mod peers;

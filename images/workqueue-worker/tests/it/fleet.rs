@@ -11,7 +11,6 @@ use testing::server::{Request, Server, respond};
 use testing::{Child, free_address, http, wait};
 
 use crate::harness::{Dir, Served, program, summary};
-use crate::mixed_versions::old_queue;
 
 /// Writes a file, and submits it with the name `files`.
 fn submit(served: &Served, url: &str, text: &str) {
@@ -56,9 +55,8 @@ fn a_worker_runs_only_its_stages() {
         served.get("status")["stages"][1]["items"]["ready"] == 1
     });
 
-    let old_url = format!("http://{}", old_queue(served.at).address);
     let env = [("OWN", "b"), ("WORKQUEUE_WORKER_STAGE", "b")];
-    let _second = start_worker(&served, "second", &["--url", &old_url], &env);
+    let _second = start_worker(&served, "second", &["--url", &url], &env);
     assert_eq!(
         summary(&served.ask(&["wait", "files"])).0,
         "done=3 dead=0 cancelled=0 left=0"

@@ -83,6 +83,11 @@ fn read_all(root: &Path, dir: &Path, files: &mut BTreeMap<String, String>) {
 
 /// A command for the binary, with free management ports.
 pub(crate) fn program(args: &[&str]) -> Command {
+    program_at(Path::new(PROGRAM), args)
+}
+
+/// Like [`program`], for another build of the binary.
+pub(crate) fn program_at(binary: &Path, args: &[&str]) -> Command {
     let [probe, admin] = [free_address(), free_address()].map(|address| address.to_string());
     let ports = [
         "--probe-addr",
@@ -92,7 +97,7 @@ pub(crate) fn program(args: &[&str]) -> Command {
         "--log-format",
         "json",
     ];
-    child::command(PROGRAM, &[&ports, args].concat())
+    child::command(binary, &[&ports, args].concat())
 }
 
 /// Sends a signed request to an S3 server. `path` begins with the bucket.

@@ -1,4 +1,4 @@
-//! Queues that released versions have left behind.
+//! Queues that earlier commits have stored.
 
 testing::released!(
     env!("CARGO_BIN_EXE_workqueue-worker");
@@ -42,4 +42,9 @@ testing::released!(
     expired_input_killed_in_c8a1fb6: "c8a1fb6/expired-input-killed",
     imported_adopted_redis_killed_in_c8a1fb6: "c8a1fb6/imported-adopted-redis-killed",
     imported_twice_killed_in_c8a1fb6: "c8a1fb6/imported-twice-killed",
+    each_change_times_in_13b9f1e: "13b9f1e/each-change-times",
+    imported_with_time_in_13b9f1e: "13b9f1e/imported-with-time",
+    make_superseded_in_13b9f1e: "13b9f1e/make-superseded",
+    superseded_clean_in_13b9f1e: "13b9f1e/superseded-clean",
+    superseded_killed_in_13b9f1e: "13b9f1e/superseded-killed",
 );

@@ -8,7 +8,6 @@ use testing::server::{Request, Server};
 use testing::{Child, Signal, http, wait};
 
 use crate::harness::{Served, program};
-use crate::mixed_versions::old_queue;
 
 const PATH: &str = "/apis/apps/v1/namespaces/media/deployments/worker/scale";
 
@@ -108,28 +107,6 @@ fn the_replicas_follow_the_queue_and_stay_while_it_is_unreachable() {
     deployment.wait_for(0);
     scaler.signal(Signal::SIGTERM);
     assert!(scaler.end().success());
-}
-
-#[test]
-fn the_replicas_follow_a_queue_of_an_earlier_version() {
-    let deployment = Arc::new(Deployment::default());
-    let served_deployment = Arc::clone(&deployment);
-    let server = Server::start(move |request| served_deployment.response(request));
-    let served = Served::new("stages: {copy: {run: [cat]}}");
-    let _queue = served.start("serve", "queue", &[]);
-    served.dir.write("account/namespace", "media\n");
-    submit(&served, 0..5);
-
-    let account = served.dir.path("account");
-    let arguments = [
-        ["scale", "--deployment=worker"],
-        ["--max=4", "--slots=2"],
-        ["--url", &format!("http://{}", old_queue(served.at).address)],
-        ["--kubernetes-url", &format!("http://{}", server.address)],
-        ["--service-account", account.to_str().unwrap()],
-    ];
-    let _scaler = Child::start(program(arguments.as_flattened()));
-    deployment.wait_for(3);
 }
 
 #[test]

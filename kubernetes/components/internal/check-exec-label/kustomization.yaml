@@ -16,7 +16,7 @@ patches:
         value: {"the label leader-exec must be enabled, explicit or disabled": {}}
     target:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
-      labelSelector: container-patterns/leader-exec,container-patterns/leader-exec notin (enabled,explicit,disabled,disable,false,False,off,no,none,0,)
+      labelSelector: container-patterns/leader-exec,container-patterns/leader-exec notin (enabled,explicit,disabled)
   # A JSON patch can look for a label only in a pod template that has labels, so each template gets one meanwhile.
   - patch: |
       - {op: copy, from: /spec, path: /ownSpec}
@@ -47,7 +47,7 @@ patches:
         path: /leaderExecError
         value: {"the label leader-exec belongs on the workload, not on its pod template": {}}
     target:
-      annotationSelector: container-patterns/pod-label,container-patterns/pod-label notin (null,disabled,disable,false,False,off,no,none,0,)
+      annotationSelector: container-patterns/pod-label,container-patterns/pod-label notin (null,disabled)
   - patch: |
       - {op: remove, path: /metadata/annotations/container-patterns~1pod-label}
     target:

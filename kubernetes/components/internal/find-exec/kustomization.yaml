@@ -11,12 +11,6 @@ patches:
       labelSelector: container-patterns/leader-exec=enabled
       annotationSelector: "!container-patterns/exec-skip"
   - patch: |
-      - {op: add, path: /metadata/annotations/container-patterns~1exec, value: unknown}
-    target:
-      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
-      labelSelector: container-patterns/leader-exec notin (enabled,explicit)
-      annotationSelector: container-patterns/exec-added-by
-  - patch: |
       - {op: add, path: /spec/template/spec/ephemeralContainers, value: [{exec: missing}]}
       - op: copy
         from: /spec/template/spec/containers/0/command/0

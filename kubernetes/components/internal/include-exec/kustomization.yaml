@@ -5,22 +5,7 @@ kind: Component
 components: [../open-cronjobs, ../skip-exec, ../../leader-exec, ../open-cronjobs]
 transformers: [../close-cronjobs]
 patches:
-  # New entries go last, so that the indexes in the user's JSON patches stay valid.
   - patch: |
-      - op: move
-        from: /spec/template/spec/initContainers/0
-        path: /spec/template/spec/initContainers/-
-      - op: move
-        from: /spec/template/spec/volumes/0
-        path: /spec/template/spec/volumes/-
-    target:
-      kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
-      labelSelector: container-patterns/leader-exec in (enabled,explicit)
-      annotationSelector: "!container-patterns/exec-skip"
-  - patch: |
-      - op: move
-        from: /spec/template/spec/containers/0/volumeMounts/0
-        path: /spec/template/spec/containers/0/volumeMounts/-
       - {op: add, path: /metadata/annotations/container-patterns~1exec-added-by, value: leader-elector}
     target:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet

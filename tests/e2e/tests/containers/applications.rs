@@ -20,9 +20,9 @@ const SEEN_WITHIN: Duration = Duration::from_secs(90);
 const LINES_MAX: usize = 25;
 /// The Python of the container may be older than that of this machine, and redis then needs the last package.
 const FLASK_PACKAGES: [&str; 4] = [
-    "flask==3.1.2",
+    "flask==3.1.3",
     "statsd==4.0.1",
-    "redis==5.2.1",
+    "redis==8.2.1",
     "async-timeout==5.0.1",
 ];
 /// The saved log after each of the four lives of an application has taken an order.
@@ -93,41 +93,6 @@ fn nginx_with_a_log_that_only_its_group_may_read() -> Result<()> {
         })
     })?;
     project.wait_for_saved_orders()
-}
-
-#[test]
-fn standard_output_is_rotated_and_saved_under_the_name_of_its_service() -> Result<()> {
-    const LINES: u32 = 1_500_000;
-    let project = Project::new("stdout")?;
-    let compose = &project.compose;
-    compose.up(&[]).with_context(|| compose.logs())?;
-    wait::until("the first line of the server", SEEN_WITHIN, || {
-        Ok(compose.logs().contains("Serving HTTP").then_some(()))
-    })?;
-    compose.control("stop", "web")?;
-
-    // A second container of the service writes 11 MB, which rotates the log once, and fails after its last line.
-    let script = format!("seq {LINES}; echo failed >/dev/stderr; exit 3");
-    let limit = "--env=LOG_STDOUT_MAX_BYTES=5500000";
-    let run = ["run", "--detach", "--no-deps", limit, "web"];
-    let container = compose.run(&[&run[..], &["sh", "-c", &script]].concat())?;
-    let exit_code = docker(&["wait", container.trim()]);
-    docker(&["rm", "--force", container.trim()])?;
-    ensure!(exit_code? == "3");
-
-    // A shutdown saves the last lines at once.
-    compose.control("stop", "logs")?;
-    let cat = ["run", "--rm", "--no-deps", "logs", "cat", "--stream=web"];
-    let saved = compose.run(&cat)?;
-    let mut lines = saved.lines();
-    ensure!(lines.next().is_some_and(|line| line.starts_with("Serving")));
-    let numbers = (1..=LINES).map(|number| number.to_string());
-    ensure!(lines.eq(numbers.chain(["failed".to_owned()])));
-
-    let list = ["run", "--rm", "--no-deps", "--entrypoint=ls", "web"];
-    let files = compose.run(&[&list[..], &["-A", "/logs"]].concat())?;
-    ensure!(files.lines().eq(["web.log", "web.log.1"]), "{files}");
-    Ok(())
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn with_file_of_the_guide() -> Result<Reader> {
     Ok(reader)
 }
 
-/// A project with configuration files and scripts, as users have copied it. Nothing runs yet.
+/// A project with configuration files, a token and a fixed subnet. Nothing runs yet.
 fn with_copied_project() -> Result<Reader> {
     let reader = Reader::new()?.with_patterns()?;
     reader.save_copied_project()?;
@@ -89,37 +89,6 @@ fn django_in_compose() -> Result<()> {
     )?;
     ensure!(in_flight == "6 None\n", "{in_flight}");
     Ok(())
-}
-
-#[test]
-fn django_as_users_have_copied_it() -> Result<()> {
-    let reader = with_copied_project()?;
-    if reader.uses_podman() {
-        // nginx needs the name server of the network's gateway there.
-        reader.run("sed -i s/127.0.0.11/10.199.0.1/ web/app.conf; docker compose up -d")?;
-        return check_django(&reader);
-    }
-    reader.run("docker compose up -d")?;
-    reader.wait_for(
-        "sh patterns/compose/sidecars/status.sh",
-        "All services work",
-    )?;
-    check_django(&reader)?;
-
-    reader.wait_for(RUNNING_CRONS, "1")?;
-    reader.wait_for("docker compose ps -q cron | wc -l", "3")?;
-    reader.run(
-        "leader=$(docker compose exec -T elector /leader-elector ctl status | grep -oP 'container \\K[0-9a-f]{12}')
-         docker top $leader -o pid,comm | grep sleep && docker stop $leader",
-    )?;
-    reader.wait_for(RUNNING_CRONS, "1")?;
-
-    let counts = reader.run(&format!("docker compose restart -t 0 elector 2>/dev/null; for i in $(seq 10); do {RUNNING_CRONS} || true; sleep 0.3; done"))?;
-    ensure!(
-        counts.lines().all(|count| count == "0" || count == "1"),
-        "{counts}"
-    );
-    reader.wait_for(RUNNING_CRONS, "1")
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Applies the kustomize components to a user's workloads, and checks the resulting manifests.
 
-mod compatibility;
 mod exec;
 mod isolation;
+mod later_patches;
 mod workloads;
 
 use std::collections::BTreeSet;

@@ -1,5 +1,4 @@
-# Five patterns with configuration files, a token, a fixed subnet and `log-stdout.sh`. Users have copied this project,
-# so it must keep working unchanged.
+# Five patterns with configuration files, a token and a fixed subnet. The tests of routine operations break this project.
 x-service: &service
   restart: unless-stopped
   stop_grace_period: 30s
@@ -15,19 +14,16 @@ services:
   app:
     <<: *service
     image: my-app
-    entrypoint: [/init/container-init, --]
-    command: >-
-      sh /sidecars/log-stdout.sh /logs/app-{address}.log
-      /entrypoint.sh gunicorn --bind :8000 --statsd-host metrics:8125 --access-logfile - shop
+    entrypoint: [/init/container-init, --logs-dir=/logs, --]
+    command: /entrypoint.sh gunicorn --bind :8000 --statsd-host metrics:8125 --access-logfile - shop
     environment:
       REDIS_URL: &redis redis://proxy:6379
       CONTAINER_INIT_STARTUP: &health http://127.0.0.1:8000/health
       CONTAINER_INIT_READY: *health
       CONTAINER_INIT_CHECK_EVERY: 5s
-      LOG_STDOUT_MAX_BYTES: "10000000"
     extra_hosts: ["metrics:${SUBNET:-10.199.0}.2"]
     healthcheck: {test: [CMD, /init/container-init, healthcheck, ready], interval: 5s, start_period: 5m}
-    volumes: ["init:/init:ro", "logs:/logs", "./patterns/compose/sidecars:/sidecars:ro"]
+    volumes: ["init:/init:ro", "logs:/logs"]
     depends_on:
       init: {condition: service_completed_successfully}
       proxy: {condition: service_started}

@@ -1,4 +1,4 @@
-//! Breaks the pod of the manual and a project that users have copied, and expects the status to name each cause in time.
+//! Breaks the pod of the manual and a project of ordinary services, and expects the status to name each cause in time.
 //!
 //! The modules that are named after images are the rows of the table of routine operations. Each test is a cell, and its
 //! name begins with the operation.

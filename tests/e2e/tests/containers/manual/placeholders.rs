@@ -12,8 +12,8 @@ use testing::python::{checked, install};
 use crate::images::{main_container, python_image};
 
 /// The Python of the container may be older than that of this machine, and then needs the last two packages.
-const DJANGO_PACKAGES: &str = "django==5.2.7 gunicorn==23.0.0 redis==5.2.1 python-memcached==1.62 statsd==4.0.1 \
-     prometheus-client==0.21.1 async-timeout==5.0.1 typing-extensions==4.15.0";
+const DJANGO_PACKAGES: &str = "django==5.2.20 gunicorn==27.0.1 redis==8.2.1 python-memcached==1.62 statsd==4.0.1 \
+     prometheus-client==0.27.0 async-timeout==5.0.1 typing-extensions==4.16.0";
 const DJANGO_FILES: [&str; 3] = ["shop.py", "manage.py", "entrypoint.sh"];
 const DJANGO: &str = r#"
 COPY . /

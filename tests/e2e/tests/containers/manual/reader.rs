@@ -83,7 +83,7 @@ impl Reader {
         let reader = Self {
             home,
             project,
-            source: std::env::var_os("TEST_MANUAL").map_or_else(e2e::root, PathBuf::from),
+            source: testing::readme::source(),
             replacements,
         };
         if std::env::var_os("TEST_PODMAN").is_some() {

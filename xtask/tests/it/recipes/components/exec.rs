@@ -43,23 +43,7 @@ fn the_elector_wraps_a_command_once_whether_or_not_leader_exec_is_listed() {
     }
     assert_one_exec(&["leader-elector"]);
     assert_one_exec(&["leader-elector-raft", "leader-exec"]);
-}
-
-/// The file has every selection of the five `leader-*` components, in every order that builds at that commit.
-#[test]
-fn every_list_of_commit_5078ef14_builds_with_one_exec() {
-    if !has_kubectl() {
-        return;
-    }
-    for line in include_str!("lists-5078ef14.txt").lines() {
-        let components: Vec<&str> = line.split(' ').collect();
-        if components == ["leader-label"] {
-            // This list has no elector for a command to wait for.
-            build_beside_patterns(&kustomization(&components), &[singleton("bare", &PROGRAM)]);
-        } else {
-            assert_one_exec(&components);
-        }
-    }
+    assert_one_exec(&["leader-exec", "leader-elector"]);
 }
 
 #[test]

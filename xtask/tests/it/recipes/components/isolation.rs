@@ -53,7 +53,7 @@ fn a_raft_group_is_named_after_its_election_or_its_annotation() {
 }
 
 #[test]
-fn patches_for_the_account_of_commit_224771a_still_apply() {
+fn patches_can_change_the_account() {
     if !has_kubectl() {
         return;
     }
