@@ -25,7 +25,6 @@ pub(crate) use self::failover::may_be_repeated;
 use self::limits::{ClaimTimeouts, ResponseLimits};
 use self::routes::{Route, Routes};
 use crate::protocol::calls::{BUCKETS, INCLUDE_HEADER, QUEUE_HEADER, USAGE, pairs, sent};
-use crate::protocol::refusal::RefusalKind;
 use crate::protocol::reply::{ReplyReceiver, ReplyTo, UNAVAILABLE, Unavailable, typed};
 use crate::protocol::source::Source;
 use crate::protocol::tokens::Tokens;
@@ -156,25 +155,9 @@ impl Client {
 
     /// Does the same as [`Client::ask`] for a request of any type.
     async fn relay(&self, request: Request) -> Result<Reply, Unavailable> {
-        let without_usage = match &request {
-            Request::Report(reports) if reports.iter().any(|report| report.usage.is_some()) => {
-                let mut reports = reports.clone();
-                reports.iter_mut().for_each(|report| report.usage = None);
-                Some(Request::Report(reports))
-            }
-            _ => None,
-        };
         let reply = self.call_any(request).await;
         *self.last_failure.lock() = reply.as_ref().err().map(ToString::to_string);
-        match (reply?, without_usage) {
-            // The queue was replaced by an older binary while the command was running.
-            (Reply::Refused(reason), Some(request))
-                if RefusalKind::of(&reason) == RefusalKind::UnknownUsage =>
-            {
-                self.call_any(request).await
-            }
-            (reply, _) => Ok(reply),
-        }
+        reply
     }
 
     /// Adds the URL of the queue to an error of [`Client::call`].

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use parking_lot::Mutex;
-use queue::call::{Abilities, Call, CallRequest, FrontEnd, QueueSetup, Repeat};
+use queue::call::{Call, CallRequest, FrontEnd, QueueSetup, Repeat};
 use queue::name::{decoded_path, encoded_path, hash};
 use queue::notify::{Event, Target};
 use queue::pipeline::{Pipeline, Retry, Run, Stage};
@@ -194,7 +194,6 @@ impl Each {
             prunes: self.prunes,
         };
         let queue = QueueSetup {
-            abilities: Abilities::Files,
             pipeline: self.pipeline(),
             has_rejected_edit: false,
         };

@@ -4,7 +4,6 @@ pub(crate) mod blobs;
 pub(crate) mod calls;
 pub(crate) mod headers;
 pub(crate) mod outcome;
-pub(crate) mod refusal;
 pub(crate) mod reply;
 pub(crate) mod source;
 pub(crate) mod tokens;

@@ -764,12 +764,12 @@ impl Worker {
             self.set_error(reason);
             outcome = Outcome::Released;
         }
-        let report = Report {
+        Report {
             log_key: finished.log_key,
+            usage: finished.usage,
             worker_error: finished.worker_error,
             ..Report::new(item, outcome)
-        };
-        report.with_usage(item, finished.usage)
+        }
     }
 
     /// The command that waits in a slot for an item of this stage. It is ended if it has loaded other `deps`.

@@ -10,10 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf, absolute};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use queue::call::{
-    Abilities, Awaited, Call, CallRequest, Conclusion, Ending, Facts, FrontEnd, KnownSubmission,
-    QueueSetup, Repeat, Step, decide,
+    Awaited, Call, CallRequest, Conclusion, Ending, Facts, FrontEnd, KnownSubmission, QueueSetup,
+    Repeat, Step, decide,
 };
 use queue::name::hash;
 use queue::pipeline::Pipeline;
@@ -67,16 +67,14 @@ impl CallState {
 // === impl Submitter ===
 
 impl Submitter {
-    /// Queries what the queue runs and supports, and warns if it does not use its configuration file as saved.
+    /// Queries what the queue runs, and warns if it does not use its configuration file as saved.
     pub(super) async fn queue_setup(&self) -> Result<QueueSetup> {
         let known = self.refresh_queue().await?;
         if let Some(edit) = &known.unused_edit {
             explain(&edit.message);
         }
-        let pipeline = unless_refused(self.queue.ask_with_retries(&ask::Pipeline).await)?;
         Ok(QueueSetup {
-            abilities: Abilities::from(&known),
-            pipeline: pipeline.unwrap_or_default(),
+            pipeline: self.queue.ask_with_retries(&ask::Pipeline).await?,
             has_rejected_edit: known.unused_edit.is_some_and(|edit| edit.rejected),
         })
     }
@@ -84,8 +82,11 @@ impl Submitter {
     /// Makes a server read its configuration file and the `deps`, and waits for that.
     pub(super) async fn refresh_queue(&self) -> Result<Known> {
         loop {
-            let reply = self.queue.ask_with_retries(&ask::Known(Vec::new())).await;
-            let known = unless_refused(reply)?.unwrap_or_default();
+            let known = self.queue.ask_with_retries(&ask::Known(Vec::new())).await?;
+            ensure!(
+                known.tracks_files,
+                "nothing was submitted, because the queue is too old for this client; upgrade the queue"
+            );
             if !known.reads_deps {
                 return Ok(known);
             }
@@ -284,9 +285,7 @@ impl Submitter {
         conclusion: &Conclusion,
         state_dir: Option<&Path>,
     ) -> Result<()> {
-        if state.call.queue.abilities >= Abilities::Files {
-            state.restarted.check.report(&self.queue, state_dir).await?;
-        }
+        state.restarted.check.report(&self.queue, state_dir).await?;
         for finding in &conclusion.findings {
             explain(&finding.to_string());
         }

@@ -1,6 +1,6 @@
 //! `gc`: removes items that ended long ago and the blobs that no item needs, or lists these blobs.
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use queue::{Adoption, Collected, Leftover, ask};
 use serde_json::json;
 
@@ -8,8 +8,6 @@ use super::QueueCommand;
 use crate::config::GcArgs;
 use crate::print;
 use crate::print::count;
-use crate::protocol::refusal::RefusalKind;
-use crate::protocol::reply::AskError;
 
 /// The step that frees the blobs which an imported queue has inherited.
 pub(super) const ADOPTION_ADVICE: &str = "when the original queue is gone for good, and you have a new backup of this \
@@ -43,18 +41,9 @@ impl QueueCommand {
     }
 
     async fn list_leftovers(&self, adoption: Option<Adoption>) -> Result<u8> {
-        let reply = match adoption {
-            Some(adoption) => self.client.ask(ask::LeftoversIfAdopted(adoption)).await,
-            None => self.client.ask(ask::Leftovers).await,
-        };
-        let leftovers = match reply {
-            Err(AskError::Refused(refusal)) if refusal.kind == RefusalKind::UnknownMethod => {
-                bail!(
-                    "the queue runs an older binary, which cannot list what `gc` would remove; \
-                 nothing was removed"
-                )
-            }
-            reply => reply?,
+        let leftovers = match adoption {
+            Some(adoption) => self.client.ask(ask::LeftoversIfAdopted(adoption)).await?,
+            None => self.client.ask(ask::Leftovers).await?,
         };
         if self.json {
             print::result(json!(leftovers))?;
@@ -64,23 +53,12 @@ impl QueueCommand {
         for Leftover { name, bytes } in &leftovers.removable {
             print::result(print::printable(&format!("remove {bytes} {name}")))?;
         }
-        for Leftover { name, bytes } in &leftovers.unclear {
-            print::result(print::printable(&format!("keep {bytes} {name}")))?;
-        }
 
         self.explain(&format!(
             "`gc` would remove {} ({} bytes) that no item needs",
             count(leftovers.blobs, "blob"),
             leftovers.bytes
         ));
-        if leftovers.unclear_blobs > 0 {
-            self.explain(&format!(
-                "`gc` would keep {} that an older binary may have left, or that may belong to \
-                 another queue or program; if you know that they are not needed, remove them with \
-                 the tools of the store",
-                count(leftovers.unclear_blobs, "object")
-            ));
-        }
         for dir in leftovers.inherited {
             self.explain(&format!(
                 "`gc` would keep the blobs in {dir}, which this queue has inherited by `import`; {ADOPTION_ADVICE}"

@@ -57,9 +57,7 @@ impl Submitter {
         let mut by_name: BTreeMap<SubmissionName, KnownSubmission> = BTreeMap::new();
         for (number, some) in inputs.chunks(IDS_MAX).enumerate() {
             let ids = some.iter().map(|input| &input.id);
-            let Some(known) = self.queue.known(ids.clone().cloned().collect()).await? else {
-                return Ok(Vec::new());
-            };
+            let known = self.queue.known(ids.clone().cloned().collect()).await?;
             let indexes: BTreeMap<&ItemId, usize> = ids.zip(number * IDS_MAX..).collect();
             for mut item in known {
                 if let Some(&index) = indexes.get(&item.id) {

@@ -92,10 +92,7 @@ impl Submitter {
                 true
             };
             for mut choice in restart.lists(stage, directory.is_some()) {
-                // Older queues refuse a limit.
-                if self.queue.policy.shares_files_with_worker() {
-                    choice.limit = Some(PAGE_ITEMS);
-                }
+                choice.limit = Some(PAGE_ITEMS);
                 rerun::restart(&self.queue, choice, &mut runs_again).await?;
             }
 

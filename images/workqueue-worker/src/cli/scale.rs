@@ -18,7 +18,7 @@ use self::policy::Policy;
 use crate::IMAGE;
 use crate::client::Client;
 use crate::config::ScaleArgs;
-use crate::protocol::reply::{AskError, unless_refused};
+use crate::protocol::reply::AskError;
 
 const LOG_TARGET: &str = "workqueue_worker::scale";
 
@@ -124,16 +124,7 @@ impl Scaler {
     }
 
     async fn needed_workers(&self) -> Result<u64> {
-        let mut reply = self.queue.ask(ask::Scale(self.query.clone())).await;
-        // Older queues have no `/scale`, but their status has the same numbers.
-        if let Err(AskError::Refused(_)) = reply
-            && let Some(status) = unless_refused(self.queue.ask(ask::Status).await)?
-        {
-            reply = status
-                .scale(&self.query)
-                .map_err(|error| AskError::Refused(error.to_string().into()));
-        }
-        match reply {
+        match self.queue.ask(ask::Scale(self.query.clone())).await {
             Ok(scale) => Ok(scale.desired),
             Err(AskError::Refused(reason)) => {
                 bail!("the queue refused to count its items: {reason}")

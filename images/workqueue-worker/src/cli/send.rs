@@ -3,8 +3,6 @@
 //! A batch is sent in parts, so a call that is interrupted leaves a submission that is open. The next call with these
 //! inputs finds that submission, and sends the rest.
 
-use std::sync::Once;
-
 use anyhow::{Context, Result, ensure};
 use management::duration::millis;
 use queue::call::{Batch, InputKeys, Payload, Plan};
@@ -15,8 +13,7 @@ use super::Submitter;
 use super::inputs::{Input, Origin};
 use super::sources::flag_meta;
 use crate::print::{count, explain};
-use crate::protocol::refusal::RefusalKind;
-use crate::protocol::reply::{AskError, unless_refused};
+use crate::protocol::reply::unless_refused;
 use crate::worker::attempt::INLINE_BYTES_MAX;
 
 /// Most files in one request.
@@ -45,7 +42,6 @@ impl Submitter {
             self.ensure_kept(&receipt).await?;
         }
 
-        let unlisted = receipt.known;
         receipt.known += plan.known;
         if self.queue.policy.shows_submissions() {
             let Receipt { run, new, known } = &receipt;
@@ -54,28 +50,7 @@ impl Submitter {
                 &json!({"run": run, "new": new, "known": known}),
             )?;
         }
-        if unlisted > 0 && !self.args.watch {
-            self.explain_unlisted(unlisted).await?;
-        }
         Ok(receipt)
-    }
-
-    /// Prints a note about known files if the queue runs an older binary, which cannot list or repeat them.
-    async fn explain_unlisted(&self, files: u64) -> Result<()> {
-        if self.queue.known(Vec::new()).await?.is_some() {
-            return Ok(());
-        }
-        let files = count(files, "file");
-        ensure!(
-            !self.args.again,
-            "not processed again: {files}, because the queue runs an older binary without \
-             --again; upgrade the queue, or change the files, for example with `touch`"
-        );
-        explain(&format!(
-            "submitted before: {files}. The queue runs an older binary, so --wait neither waits \
-             for these files nor counts them"
-        ));
-        Ok(())
     }
 
     /// Fails if the queue has lost files between two requests of this call, as a queue on Redis can in a failover.
@@ -84,9 +59,8 @@ impl Submitter {
         let Some(run) = unless_refused(self.queue.ask_with_retries(&request).await)? else {
             return Ok(());
         };
-        // Older queues do not count submitted files.
         ensure!(
-            run.submitted == 0 || run.submitted >= receipt.new,
+            run.submitted >= receipt.new,
             "the queue has accepted {} files and has only {} of them, because its store has lost \
              data; cancel the submission {}, and repeat the command with --again",
             receipt.new,
@@ -171,29 +145,8 @@ impl Submitter {
             more: part.len() < files.len() || batch.stays_open,
             items,
         };
-        Ok((part.len(), self.send_submission(submission).await?))
-    }
-
-    /// Sends a submission, and repeats it without `remember` if the queue is so old that it refuses this member.
-    async fn send_submission(&self, mut submission: Submission) -> Result<Receipt> {
-        static EXPLAINED: Once = Once::new();
-
-        let request = ask::Submit(submission.clone());
-        match self.queue.ask_with_retries(&request).await {
-            Err(AskError::Refused(refusal)) if refusal.kind == RefusalKind::UnknownRemember => {}
-            reply => return Ok(reply?),
-        }
-        EXPLAINED.call_once(|| {
-            explain(
-                "the queue runs an older binary, and forgets finished files after `retention`; \
-                 if this command is restarted after that time, the files are processed again",
-            );
-        });
-        for item in &mut submission.items {
-            item.remember = false;
-        }
         let request = ask::Submit(submission);
-        Ok(self.queue.ask_with_retries(&request).await?)
+        Ok((part.len(), self.queue.ask_with_retries(&request).await?))
     }
 }
 

@@ -4,13 +4,13 @@ use anyhow::{Result, ensure};
 use queue::ask;
 use queue::call::Pruning;
 use queue::name::hash;
+use queue::pipeline::Pipeline;
 
 use super::call::{CallState, Pause};
 use super::inputs::Input;
 use super::{Submitter, sources};
 use crate::inputs::walk::print_skipped;
 use crate::print::{count, explain};
-use crate::protocol::reply::unless_refused;
 use crate::rerun::exit_code;
 use crate::rerun::obsolete::Examined;
 
@@ -20,13 +20,12 @@ impl Submitter {
             return self.watch().await;
         }
         // This request makes the queue read its edited file, so it precedes the request for the pipeline.
-        let contact = unless_refused(self.queue.client.ask(ask::Known(Vec::new())).await);
-        let mut pipeline = None;
-        if contact.is_ok() {
-            pipeline = unless_refused(self.queue.ask_with_retries(&ask::Pipeline).await)?;
-        }
+        let contact = self.queue.client.ask(ask::Known(Vec::new())).await;
+        let pipeline = match contact {
+            Ok(_) => self.queue.ask_with_retries(&ask::Pipeline).await?,
+            Err(_) => Pipeline::default(),
+        };
 
-        let pipeline = pipeline.unwrap_or_default();
         self.explain_prune(&pipeline);
         let mut inputs = sources::find(&self.args, &pipeline, &[]).await?;
         self.exclude_outputs(&mut inputs).await?;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use queue::name::encoded_path;
 use queue::{IDS_MAX, OutputPath, PublishedQuery, ask};
 
@@ -24,14 +24,8 @@ impl Submitter {
         if files.is_empty() {
             return Ok(());
         }
-        if self.refresh_queue().await?.tracks_files {
-            files = self.unrecorded(files).await?;
-        } else {
-            ensure!(
-                !self.args.include_unrecorded,
-                "nothing was submitted, because the queue runs an older binary without --include-unrecorded; upgrade the queue"
-            );
-        }
+        self.refresh_queue().await?;
+        files = self.unrecorded(files).await?;
         if self.args.paths.len() > 1 && !files.is_empty() {
             // Another argument may name the file or its directory.
             let named = Protected::new(inputs.paths());

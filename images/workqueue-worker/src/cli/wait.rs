@@ -19,7 +19,7 @@ use crate::config::WaitArgs;
 use crate::failure::{name_of, with_last_line};
 use crate::print::explain;
 use crate::protocol::outcome::CallOutcome;
-use crate::protocol::reply::{AskError, ReplyTo, unless_refused};
+use crate::protocol::reply::{AskError, ReplyTo};
 use crate::protocol::source::RETRY;
 use crate::rerun::requests::{Queue, for_each};
 use crate::server::notify::send_with_retries;
@@ -262,7 +262,7 @@ impl QueueCommand {
             }
         }
         for ids in awaited.files.chunks(IDS_MAX) {
-            for item in self.known(ids.to_vec()).await?.unwrap_or_default() {
+            for item in self.known(ids.to_vec()).await? {
                 tally.items.done += item.done;
                 tally.items.dead += item.dead;
                 tally.items.cancelled += item.cancelled;
@@ -272,10 +272,9 @@ impl QueueCommand {
         Ok(tally)
     }
 
-    /// Queries the progress of submitted files. Returns `None` for older queues, which lack this request.
-    pub(super) async fn known(&self, ids: Vec<ItemId>) -> Result<Option<Vec<KnownItem>>> {
-        let reply = self.ask_with_retries(&ask::Known(ids)).await;
-        Ok(unless_refused(reply)?.map(|known| known.submitted))
+    /// Queries the progress of submitted files.
+    pub(super) async fn known(&self, ids: Vec<ItemId>) -> Result<Vec<KnownItem>> {
+        Ok(self.ask_with_retries(&ask::Known(ids)).await?.submitted)
     }
 
     /// Sends a request to a queue that has responded before. If it cannot be reached now, because it is being

@@ -16,8 +16,7 @@ use super::limits::TIMEOUT;
 use super::routes::Route;
 use super::{Client, failover};
 use crate::protocol::blobs::{BlobExists, BlobKeys, MissingBlob};
-use crate::protocol::refusal::are_credentials_rejected;
-use crate::protocol::reply::{Outage, Unavailable};
+use crate::protocol::reply::{Outage, REJECTED_CREDENTIALS_CODE, Unavailable};
 use crate::storage::blobs::{chunks, with_retries};
 
 /// How much of an error response is read.
@@ -113,7 +112,7 @@ impl Client {
     }
 
     /// Returns the keys whose blobs the queue reports as missing. If a request fails, the unchecked blobs count as
-    /// present, so that resubmitting known files works with an older queue and during an outage of the store.
+    /// present, so that resubmitting known files works during an outage of the store.
     pub(crate) async fn missing_blobs(&self, keys: &[&str]) -> BTreeSet<String> {
         let mut missing = BTreeSet::new();
         for batch in keys.chunks(KEYS_MAX) {
@@ -174,6 +173,12 @@ async fn ensure_success(response: reqwest::Result<Response>) -> Result<Response>
         true => Err(Unavailable::new(reason).into()),
         false => bail!("the queue refused to store or return a file: {reason}"),
     }
+}
+
+/// Whether the body of an error response says that the blob store rejects the queue's credentials.
+fn are_credentials_rejected(body: &[u8]) -> bool {
+    let problem: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+    problem["code"] == REJECTED_CREDENTIALS_CODE
 }
 
 fn connection_error(error: reqwest::Error) -> Unavailable {

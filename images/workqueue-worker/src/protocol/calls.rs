@@ -27,7 +27,8 @@ pub(crate) type Endpoint = management::calls::Call<Scope, fn(&Received) -> Resul
 pub(crate) const QUEUE_HEADER: &str = "wq-queue";
 /// Header with the names of the optional members that a client wants, separated by commas.
 pub(crate) const INCLUDE_HEADER: &str = "wq-include";
-/// Name of the CPU time and memory of a failed attempt.
+/// A queue of commit 13b9f1e9 sends the CPU time and memory of failed attempts only to clients with this name in
+/// [`INCLUDE_HEADER`].
 pub(crate) const USAGE: &str = "usage";
 /// A worker with this name in [`INCLUDE_HEADER`] gets items of stages that publish to a bucket.
 pub(crate) const BUCKETS: &str = "buckets";

@@ -1,4 +1,4 @@
-//! The parts of requests that travel in headers, because older queues refuse unknown members of a body.
+//! The parts of requests that travel in headers, because queues refuse unknown members of a body.
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use queue::{Outcome, Request};

@@ -8,10 +8,10 @@ use queue::ask::{Ask, FromReply};
 use queue::{Reply, Request};
 use tokio::sync::oneshot;
 
-use super::refusal::Refusal;
-
 /// Beginning of the message of [`Unavailable`].
 pub(crate) const UNAVAILABLE: &str = "the queue is not available: ";
+/// The `code` of a response if the blob store rejects the queue's credentials.
+pub(crate) const REJECTED_CREDENTIALS_CODE: &str = "store_credentials_rejected";
 
 /// Receives the response to any request.
 pub(crate) type ReplyReceiver = oneshot::Receiver<Result<Reply, Unavailable>>;
@@ -30,7 +30,7 @@ pub(crate) struct Pending<A> {
 #[derive(Debug)]
 pub(crate) enum AskError {
     /// The queue has refused the request, for this reason.
-    Refused(Refusal),
+    Refused(String),
     /// A server has sent a reply that does not belong to the request.
     Unexpected,
     Unavailable(Unavailable),
@@ -57,7 +57,7 @@ pub(crate) enum Outage {
 /// Gives a reply the type that belongs to its request.
 pub(crate) fn typed<A: Ask>(reply: Reply) -> ReplyTo<A> {
     match reply {
-        Reply::Refused(reason) => Err(AskError::Refused(reason.into())),
+        Reply::Refused(reason) => Err(AskError::Refused(reason)),
         reply => A::Reply::from_reply(reply).ok_or(AskError::Unexpected),
     }
 }
@@ -105,7 +105,7 @@ impl<A: Ask> Pending<A> {
 impl fmt::Display for AskError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Refused(refusal) => refusal.fmt(formatter),
+            Self::Refused(reason) => formatter.write_str(reason),
             Self::Unexpected => formatter.write_str(
                 "the queue sent an unexpected response; check that it has the same version as this client",
             ),

@@ -21,7 +21,7 @@ impl Queue for Broker {
     }
 }
 
-/// Chooses the items in a state, in pages that need little memory. Older queues refuse this choice.
+/// Chooses the items in a state, in pages that need little memory.
 pub(crate) fn small_pages(state: State) -> Choice {
     Choice {
         state: Some(state),

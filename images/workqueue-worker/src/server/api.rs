@@ -40,8 +40,7 @@ use crate::protocol::calls::{
     ENDPOINTS, Endpoint, INCLUDE_HEADER, QUEUE_HEADER, Received, SUBMITTED,
 };
 use crate::protocol::outcome::CallOutcome;
-use crate::protocol::refusal::REJECTED_CREDENTIALS_CODE;
-use crate::protocol::reply::{Outage, Unavailable};
+use crate::protocol::reply::{Outage, REJECTED_CREDENTIALS_CODE, Unavailable};
 use crate::protocol::tokens::{Scope, Tokens};
 use crate::server::broker::{Broker, WorkerList, release};
 use crate::storage::blobs::{Blobs, Inherited, OriginalInUse};
@@ -199,7 +198,7 @@ impl Api {
                     }
                     return Err(refusal);
                 }
-                let reply = members::keep_requested(reply, headers, is_claim);
+                let reply = members::hide_spellings(reply, headers, is_claim);
                 Ok(Json(reply).into_response())
             }
             Err(error) if error.is::<OriginalInUse>() => Err(Problem::conflict(error.to_string())),

@@ -1,9 +1,8 @@
 //! Stores blobs in an object store or a directory. Blobs are files that are too large for the record of an item.
 //!
 //! Other programs may use the same bucket or directory. So each queue has a directory of its own below the configured
-//! URL, `workqueue-blobs/ID`, and removes nothing elsewhere. There is one exception: older binaries wrote
-//! directly below the URL. Such a blob is removed if a record of the queue has named it. An imported queue also reads
-//! the directories of its originals; [`inheritance`] says when it may remove blobs there.
+//! URL, `workqueue-blobs/ID`, and removes nothing elsewhere. An imported queue also reads the directories of its
+//! originals; [`inheritance`] says when it may remove blobs there.
 
 mod failure;
 mod inheritance;
@@ -82,18 +81,8 @@ struct QueueDir {
     /// The directories of the queues from which this one was imported, the latest first.
     inherited: Vec<Key>,
     imported_at: Option<SystemTime>,
-    /// Blobs of an older binary, if it has served this queue.
-    earlier: Option<Arc<LegacyBlobs>>,
-}
-
-/// Blobs that an older binary has stored directly below the configured URL.
-struct LegacyBlobs {
-    /// When the older binary was replaced. Objects that are newer belong to other programs.
-    until: SystemTime,
-    /// Whether the configuration still names the same store. Another store has no blobs of this queue.
-    is_same_store: bool,
-    /// Keys that records named when blobs were last removed. `None` before the first removal.
-    named: Mutex<Option<BTreeSet<String>>>,
+    /// Whether the queue was created before queues had directories, and may have blobs directly below the URL.
+    has_blobs_below_url: bool,
 }
 
 // === impl Blobs ===
@@ -149,10 +138,6 @@ impl Blobs {
         let mut dirs = vec![queue_dir.own.clone()];
         dirs.extend_from_slice(&queue_dir.inherited);
         dirs
-    }
-
-    fn earlier(&self) -> Option<Arc<LegacyBlobs>> {
-        self.queue_dir.lock().earlier.clone()
     }
 
     /// Fails if the process that serves the queue has another store. Another process may be able to respond.
@@ -223,7 +208,7 @@ impl Blobs {
     /// programs that submit an object by its key.
     fn may_be_shared(&self, key: &str) -> bool {
         let is_of_queue = key.trim_start_matches('/').starts_with(QUEUES_DIR);
-        !is_of_queue && (self.earlier().is_some() || !is_named_by_queue(key))
+        !is_of_queue && (self.queue_dir.lock().has_blobs_below_url || !is_named_by_queue(key))
     }
 
     /// Stores a blob. A client whose response was lost may store the same blob again.
@@ -358,11 +343,6 @@ impl Blobs {
 
 impl QueueDir {
     fn new(home: Namespace, config: &StoreConfig) -> Self {
-        let earlier = home.earlier.map(|earlier| LegacyBlobs {
-            until: SystemTime::UNIX_EPOCH + Duration::from_millis(earlier.until_ms),
-            is_same_store: earlier.store == config.id(),
-            named: Mutex::default(),
-        });
         let shared = below(&Key::default(), &config.prefix);
         let in_store = |name: String| shared.clone().join(QUEUES_DIR).join(name);
         let own = in_store(home.dir);
@@ -378,7 +358,7 @@ impl QueueDir {
             imported_at: home
                 .imported_at_ms
                 .map(|ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms)),
-            earlier: earlier.map(Arc::new),
+            has_blobs_below_url: home.earlier.is_some(),
         }
     }
 }

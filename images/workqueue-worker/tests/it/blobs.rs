@@ -334,53 +334,30 @@ fn left_by_the_first_version() -> Served {
     for name in FOREIGN {
         served.dir.write(&format!("queue/blobs/{name}"), name);
     }
-    age_files(&served.dir.path("queue/blobs"));
     served
 }
 
-/// Ends all items of the sample and removes what is not needed then.
-fn end_all(served: &Served) {
-    for stage in ["parts", "upper", "all", "turns", "one"] {
-        served.ask(&["cancel", "--stage", stage]);
-    }
-    assert_ne!(summary(&served.ask(&["gc"])).0, "gc: items=0");
-    let files = served.dir.files("queue/blobs");
-    for name in FOREIGN {
-        assert_eq!(files[name], name);
-    }
-}
-
+/// Another queue or program may have given the same name to an object, so `gc` leaves all objects below the URL.
 #[test]
-fn blobs_of_the_first_version_are_found_and_removed() {
+fn blobs_of_the_first_version_are_found_and_kept() {
     let served = left_by_the_first_version();
+    let other = "workqueue-blobs/0123456789abcdef";
+    served
+        .dir
+        .write(&format!("queue/blobs/{other}/1.1/a"), "of another queue");
+    age_files(&served.dir.path("queue/blobs"));
+    let files = served.dir.files("queue/blobs");
     let _queue = served.start("serve", "queue", &[]);
     assert_eq!(summary(&served.ask(&["fsck"])).1, Some(0));
     let read = |key: &str| http::get(served.at, &format!("/v1/blobs/{key}")).unwrap();
     assert_eq!(read(SUBMITTED).body.len(), 36_330);
     assert_eq!(read("made/by-hand").status, 200);
-    let listed = served.ask(&["gc", "--dry-run"]);
-    let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
-    assert!(listed.contains("keep 8 logs/1.1"), "{listed}");
-    assert!(!listed.contains(SUBMITTED), "{listed}");
 
-    end_all(&served);
-    assert_eq!(read(SUBMITTED).status, 404, "no item needs it any more");
-    assert_eq!(read("made/by-hand").status, 200);
-}
-
-/// The other queue may have given the same name to a blob, so its owner is unknown.
-#[test]
-fn blobs_of_the_first_version_stay_beside_another_queue() {
-    let served = left_by_the_first_version();
-    let other = "workqueue-blobs/0123456789abcdef";
-    let of_other = format!("queue/blobs/{other}/1.1/a");
-    served.dir.write(&of_other, "of another queue");
-    age_files(&served.dir.path("queue/blobs"));
-    let _queue = served.start("serve", "queue", &[]);
-    end_all(&served);
-    let files = served.dir.files("queue/blobs");
-    assert_eq!(files[SUBMITTED].len(), 36_330);
-    assert_eq!(files[&format!("{other}/1.1/a")], "of another queue");
+    for stage in ["parts", "upper", "all", "turns", "one"] {
+        served.ask(&["cancel", "--stage", stage]);
+    }
+    assert_ne!(summary(&served.ask(&["gc"])).0, "gc: items=0");
+    assert_eq!(served.dir.files("queue/blobs"), files);
     let listed = served.ask(&["gc", "--dry-run"]);
     assert!(error(&listed).contains(other), "{}", error(&listed));
 }

@@ -14,7 +14,7 @@ mod waiting;
 pub use self::conclusion::{CallResult, Conclusion, Finding, Pruning};
 pub use self::facts::{Ending, Facts, KnownInput, KnownSubmission};
 pub use self::plan::{Batch, InputKeys, Payload, Plan};
-pub use self::request::{Abilities, Call, CallRequest, FrontEnd, QueueSetup, Refusal, Repeat};
+pub use self::request::{Call, CallRequest, FrontEnd, QueueSetup, Refusal, Repeat};
 pub use self::restart::{Reason, Restart};
 pub use self::waiting::Awaited;
 use crate::id::SubmissionName;

@@ -355,8 +355,7 @@ pub struct Failure {
     #[serde(rename = "at_ms", default)]
     #[schemars(with = "u64")]
     pub at: WallMs,
-    /// CPU time and memory that the attempt has used. A claim gets this only with the header
-    /// `WQ-Include: usage`, and a list with that header or a `User-Agent`.
+    /// CPU time and memory that the attempt has used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
 }

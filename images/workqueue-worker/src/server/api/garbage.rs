@@ -12,9 +12,6 @@ use crate::storage::blobs::{Inherited, Needed};
 impl Api {
     /// Removes items that ended long ago, and blobs of this queue that no item needs.
     pub(crate) async fn collect(&self) -> Result<Collected> {
-        if self.blobs.has_to_remember() {
-            self.blobs.remember(self.broker.ask(ask::Blobs).await?);
-        }
         let changed = self.forget_expired().await?;
         let removed = self.blobs.sweep(&self.needed_blobs().await?).await?;
         let Collected { blobs, bytes, .. } = removed;

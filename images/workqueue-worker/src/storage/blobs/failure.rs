@@ -10,7 +10,6 @@ use anyhow::Error;
 use management::outcomes::{Outcomes, Setback};
 use object_storage::{Problem, ProblemKind};
 
-use crate::protocol::refusal::REJECTED_CREDENTIALS;
 use crate::protocol::reply::{Outage, Unavailable};
 
 /// Errors with which a directory refuses a file because of its name, its size or its permissions.
@@ -50,7 +49,7 @@ pub(super) fn explained(error: Error) -> Error {
     let Problem { kind, reason, .. } = Problem::new(of_store);
     if Problem::is_unauthenticated(of_store) {
         return error.context(Unavailable {
-            reason: format!("{REJECTED_CREDENTIALS}: {reason}"),
+            reason: format!("the queue's blob store rejects its credentials: {reason}"),
             outage: Outage::RejectedCredentials,
         });
     }

@@ -9,7 +9,6 @@ use object_store::path::Path as Key;
 use object_store::{ObjectMeta, ObjectStoreExt};
 use queue::{Collected, Leftover, Leftovers};
 
-use super::namespace::is_named_by_queue;
 use super::{Blobs, below};
 use crate::own_files::QUEUES_DIR;
 use crate::protocol::blobs::KEEP_MARKER;
@@ -36,97 +35,49 @@ pub(crate) enum Inherited {
     Always,
 }
 
-/// Blobs that no record needs.
-#[derive(Default)]
-struct Unneeded {
-    objects: Vec<ObjectMeta>,
-    /// Keys of blobs of an older binary that records still name.
-    still_named: BTreeSet<String>,
-}
-
 impl Blobs {
-    /// Whether [`Blobs::remember`] must be called before items are removed.
-    pub(crate) fn has_to_remember(&self) -> bool {
-        self.earlier()
-            .is_some_and(|earlier| earlier.named.lock().is_none())
-    }
-
-    /// Stores the keys that records name. A blob of an older binary is recognised by its key when its record
-    /// was removed.
-    pub(crate) fn remember(&self, named: BTreeSet<String>) {
-        if let Some(earlier) = self.earlier() {
-            *earlier.named.lock() = Some(named);
-        }
-    }
-
     /// Removes the blobs of this queue that are not needed.
     pub(crate) async fn sweep(&self, needed: &Needed) -> Result<Collected> {
         let unneeded = self.unneeded(needed, self.owns_inherited().await?).await?;
         let mut removed = Collected::default();
-        for object in &unneeded.objects {
+        for object in &unneeded {
             // Another program may have removed the object.
             if unless_missing(self.store.delete(&object.location).await)?.is_some() {
                 removed.blobs += 1;
                 removed.bytes += object.size;
             }
         }
-        self.remember(unneeded.still_named);
         Ok(removed)
     }
 
-    /// Lists the blobs that [`Blobs::sweep`] would remove, and other objects that may come from a queue.
+    /// Lists the blobs that [`Blobs::sweep`] would remove, and the directories in which it removes nothing.
     pub(crate) async fn leftovers(
         &self,
         needed: &Needed,
         inherited: Inherited,
     ) -> Result<Leftovers> {
         let owns_inherited = inherited == Inherited::Always || self.owns_inherited().await?;
-        let removable = self.unneeded(needed, owns_inherited).await?.objects;
-        let mut leftovers = Leftovers::default();
-        for object in &removable {
-            leftovers.blobs += 1;
-            leftovers.bytes += object.size;
-            add_to_list(&mut leftovers.removable, object);
-        }
+        let removable = self.unneeded(needed, owns_inherited).await?;
+        let listed = removable.iter().take(LISTED_MAX).map(|object| Leftover {
+            name: object.location.to_string(),
+            bytes: object.size,
+        });
+        let mut leftovers = Leftovers {
+            blobs: removable.len() as u64,
+            bytes: removable.iter().map(|object| object.size).sum(),
+            removable: listed.collect(),
+            ..Leftovers::default()
+        };
         let other_queues = self.other_queues().await?;
         leftovers.other_queues = other_queues.iter().map(Key::to_string).collect();
         if !owns_inherited {
             leftovers.inherited = self.inherited().iter().map(Key::to_string).collect();
         }
-        if self.earlier().is_none() {
-            return Ok(leftovers);
-        }
-
-        let queues_dir = self.shared.clone().join(QUEUES_DIR);
-        let needed: BTreeSet<Key> = needed
-            .keys
-            .iter()
-            .map(|key| below(&self.shared, key))
-            .collect();
-        let removable: BTreeSet<&Key> = removable.iter().map(|object| &object.location).collect();
-        let mut objects = self.store.list(Some(&self.shared));
-        while let Some(object) = objects.try_next().await? {
-            let location = &object.location;
-            let is_of_queue = location.prefix_matches(&queues_dir);
-            if is_of_queue || needed.contains(location) || removable.contains(location) {
-                continue;
-            }
-            let parts: Vec<String> = location
-                .prefix_match(&self.shared)
-                .into_iter()
-                .flatten()
-                .map(|part| part.as_ref().to_owned())
-                .collect();
-            if is_named_by_queue(&parts.join("/")) {
-                leftovers.unclear_blobs += 1;
-                add_to_list(&mut leftovers.unclear, &object);
-            }
-        }
         Ok(leftovers)
     }
 
     /// Finds the blobs that are not needed.
-    async fn unneeded(&self, needed: &Needed, owns_inherited: bool) -> Result<Unneeded> {
+    async fn unneeded(&self, needed: &Needed, owns_inherited: bool) -> Result<Vec<ObjectMeta>> {
         let needed_objects: BTreeSet<Key> = needed
             .keys
             .iter()
@@ -138,8 +89,7 @@ impl Blobs {
             .iter()
             .map(|it| below(&own, it).into())
             .collect();
-        let mut unneeded = Unneeded::default();
-        let mut own_objects = BTreeSet::new();
+        let mut unneeded = Vec::new();
         let dirs = if owns_inherited {
             self.dirs()
         } else {
@@ -147,9 +97,6 @@ impl Blobs {
         };
         let mut listed = stream::iter(dirs).flat_map(|dir| self.store.list(Some(&dir)));
         while let Some(object) = listed.try_next().await? {
-            if self.earlier().is_some() {
-                own_objects.insert(object.location.clone());
-            }
             let is_old = SystemTime::from(object.last_modified) < needed.since;
             if !is_old
                 && let Some((dir, name)) = object.location.as_ref().rsplit_once('/')
@@ -158,38 +105,10 @@ impl Blobs {
                 busy_prefixes.insert(dir.to_owned());
             }
             if is_old && !needed_objects.contains(&object.location) {
-                unneeded.objects.push(object);
+                unneeded.push(object);
             }
         }
-        unneeded
-            .objects
-            .retain(|it| !is_within(&it.location, &busy_prefixes));
-        let Some(earlier) = self.earlier() else {
-            return Ok(unneeded);
-        };
-
-        // If a record names a blob that is not in the queue's own directory, an older binary has stored it.
-        let is_of_earlier = |key: &&String| {
-            let mut objects = self.objects_in_dirs(key).into_iter();
-            is_named_by_queue(key) && !objects.any(|object| own_objects.contains(&object))
-        };
-        unneeded.still_named = needed.keys.iter().filter(is_of_earlier).cloned().collect();
-        let previously_named = earlier.named.lock().clone().unwrap_or_default();
-        let dropped: Vec<Key> = previously_named
-            .difference(&needed.keys)
-            .filter(is_of_earlier)
-            .map(|key| below(&self.shared, key))
-            .collect();
-
-        // Another queue in the same place may have given the same name to a blob.
-        let may_remove = owns_inherited && earlier.is_same_store && !dropped.is_empty();
-        if may_remove && self.other_queues().await?.is_empty() {
-            for object in self.heads(dropped).await?.into_iter().flatten() {
-                if SystemTime::from(object.last_modified) < earlier.until {
-                    unneeded.objects.push(object);
-                }
-            }
-        }
+        unneeded.retain(|it| !is_within(&it.location, &busy_prefixes));
         Ok(unneeded)
     }
 
@@ -201,16 +120,6 @@ impl Blobs {
         let own_dirs = self.dirs();
         queues.retain(|dir| !own_dirs.contains(dir));
         Ok(queues)
-    }
-}
-
-/// Adds an object to a list, unless the list is full.
-fn add_to_list(list: &mut Vec<Leftover>, object: &ObjectMeta) {
-    if list.len() < LISTED_MAX {
-        list.push(Leftover {
-            name: object.location.to_string(),
-            bytes: object.size,
-        });
     }
 }
 

@@ -24,14 +24,13 @@ pub(super) const FORMAT_WITH_PIECES: &str = "2";
 /// follows soon.
 pub(super) const ATTEMPT_WITHIN: Duration = Duration::from_millis(300);
 /// The fields from which a [`Description`] is made. The field `pipeline` can be long, and is read only when needed.
-const FIELDS: [&str; 14] = [
+const FIELDS: [&str; 13] = [
     "format",
     "process",
     "owner",
     "url",
     "until_ms",
     "version",
-    "epoch",
     "described_by",
     "restored_by",
     "read_by",
@@ -63,8 +62,6 @@ pub(crate) struct Description {
     pub(super) until: WallMs,
     /// Number of transactions.
     pub(super) version: u64,
-    /// Number of times that a process has taken over.
-    pub(super) epoch: u64,
     /// Whether the owner is still writing its copy to the server.
     pub(super) is_being_restored: bool,
     /// Whether the owner is still making its copy.
@@ -146,7 +143,6 @@ impl Description {
             url: values.text("url").to_owned(),
             until: values.json("until_ms")?.unwrap_or_default(),
             version,
-            epoch: values.json("epoch")?.unwrap_or(0),
             is_being_restored: !owner.is_empty() && values.text("restored_by") == owner,
             is_being_read: !owner.is_empty() && values.text("read_by") == owner,
             owner,

@@ -235,9 +235,6 @@ impl RedisRecords {
             ("described_by", owner.clone()),
             ("url", self.contact_url()),
             ("version", version.to_string()),
-            // Older binaries use these two fields to detect whether the server has lost their transactions.
-            ("first_version", version.to_string()),
-            ("epoch", (stored.epoch + 1).to_string()),
         ]);
         let mut script = TAKE_OVER.prepare_invoke();
         script

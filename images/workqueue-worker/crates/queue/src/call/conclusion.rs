@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::facts::{Ending, Facts};
-use super::request::{Abilities, Call, FrontEnd};
+use super::request::{Call, FrontEnd};
 use crate::id::SubmissionName;
 
 /// How a call ends.
@@ -73,7 +73,7 @@ pub(super) fn conclude(call: &Call, facts: &Facts) -> Conclusion {
 
         if call.replaces() && call.queue.has_rejected_edit {
             conclusion.findings.push(Finding::RejectedEdit);
-        } else if call.replaces() && call.queue.abilities >= Abilities::Outputs {
+        } else if call.replaces() {
             conclusion.pruning = match call.request.prunes {
                 true => Pruning::Delete,
                 false => Pruning::Name,

@@ -1,7 +1,7 @@
 //! Decides which inputs a call sends, to which submission, and with which members.
 
 use super::facts::{Facts, KnownInput, KnownSubmission};
-use super::request::{Abilities, Call, FrontEnd, Refusal, Repeat};
+use super::request::{Call, FrontEnd, Refusal, Repeat};
 use crate::id::{StageName, SubmissionName, Variant};
 use crate::machine::{Again, Submitted, Version};
 use crate::pipeline::Stage;
@@ -270,7 +270,7 @@ fn needs_own_reduce(call: &Call, facts: &Facts, before: &[KnownSubmission]) -> b
 
 /// The ids of `make` cover the content, so they need no fingerprints.
 fn has_fingerprints(call: &Call) -> bool {
-    call.queue.abilities >= Abilities::Outputs && call.request.front_end != FrontEnd::Make
+    call.request.front_end != FrontEnd::Make
 }
 
 fn first_stages(call: &Call) -> impl Iterator<Item = StageName> {
@@ -341,11 +341,11 @@ impl VersionRule {
             has_variant: false,
             has_identity: false,
         };
-        if call.queue.abilities >= Abilities::Outputs && request.front_end != FrontEnd::Watch {
+        if request.front_end != FrontEnd::Watch {
             rule.common.series = request.series.clone();
         }
 
-        if call.queue.abilities >= Abilities::Files && call.replaces() {
+        if call.replaces() {
             // A command can depend on the name that `--run` gives.
             rule.common.inherits = request.chosen_name.is_none();
             let invalidates = &mut rule.common.invalidates;

@@ -1,8 +1,7 @@
-//! The user's request, the queue's abilities, and the rules that follow from both.
+//! The user's request, the queue's pipeline, and the rules that follow from both.
 
 use super::facts::{KnownInput, KnownSubmission};
 use crate::id::{Series, StageName, SubmissionName};
-use crate::machine::Known;
 use crate::pipeline::{Pipeline, Stage};
 
 /// The parts of a call that do not change while it runs.
@@ -57,38 +56,18 @@ pub enum Repeat {
     From(StageName),
 }
 
-/// A queue's pipeline, and the abilities of its binary.
+/// What a queue runs.
 #[derive(Clone, Debug)]
 pub struct QueueSetup {
-    /// The abilities of the binary.
-    pub abilities: Abilities,
     /// The pipeline in use.
     pub pipeline: Pipeline,
     /// Whether the queue has rejected the last edit of its configuration file.
     pub has_rejected_edit: bool,
 }
 
-/// The abilities of a queue's binary. Each level includes the previous ones.
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Abilities {
-    /// The queue treats each id as an input of its own.
-    Items,
-    /// The queue orders the versions of an input.
-    Versions,
-    /// The queue stores fingerprints, reruns from a stage, and lists obsolete outputs.
-    Outputs,
-    /// The queue invalidates the results of other versions, and looks up single outputs.
-    Files,
-}
-
 /// Why a call submits nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
-    /// The queue is too old for a flag.
-    #[error(
-        "nothing was submitted, because the queue runs an older binary without --from and --prune; upgrade the queue"
-    )]
-    OlderQueue,
     /// No stage records which files it has written.
     #[error("nothing was submitted: --prune needs a stage with `publish` and `replace: true`")]
     NothingToPrune,
@@ -124,22 +103,6 @@ pub enum Refusal {
     },
 }
 
-// === impl Abilities ===
-
-impl From<&Known> for Abilities {
-    fn from(reply: &Known) -> Self {
-        if reply.tracks_files {
-            Self::Files
-        } else if reply.tracks_outputs {
-            Self::Outputs
-        } else if reply.tracks_versions {
-            Self::Versions
-        } else {
-            Self::Items
-        }
-    }
-}
-
 // === impl Call ===
 
 impl Call {
@@ -150,16 +113,13 @@ impl Call {
 
     /// Whether a later version of an input overwrites the outputs of an earlier one.
     pub(super) fn replaces(&self) -> bool {
-        let is_make = self.request.front_end == FrontEnd::Make;
-        self.queue.abilities >= Abilities::Versions && (is_make || self.has_stage(Stage::replaces))
+        self.request.front_end == FrontEnd::Make || self.has_stage(Stage::replaces)
     }
 
     /// Whether known inputs move to the submission of this call, so that its `reduce` gets them. The submissions of a
     /// watcher have only the files that were found together.
     pub(super) fn joins(&self) -> bool {
-        self.queue.abilities >= Abilities::Versions
-            && self.request.front_end != FrontEnd::Watch
-            && self.has_stage(Stage::is_reduce)
+        self.request.front_end != FrontEnd::Watch && self.has_stage(Stage::is_reduce)
     }
 
     /// Whether results from before a change of the pipeline are computed again.
@@ -227,16 +187,12 @@ impl Call {
     }
 
     pub(super) fn ensure_supported(&self) -> Result<(), Refusal> {
-        let from = self.first_repeated_stage();
-        if self.queue.abilities < Abilities::Outputs && (from.is_some() || self.request.prunes) {
-            return Err(Refusal::OlderQueue);
-        }
         if self.request.prunes && !self.replaces() {
             return Err(Refusal::NothingToPrune);
         }
 
         let pipeline = &self.queue.pipeline;
-        match from {
+        match self.first_repeated_stage() {
             Some(name) if pipeline.position(name).is_none() => Err(Refusal::UnknownStage {
                 name: name.clone(),
                 stages: pipeline

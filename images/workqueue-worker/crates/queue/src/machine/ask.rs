@@ -131,6 +131,7 @@ replies! {
     Causes(super::CauseList),
     Changed(Changed),
     Checked(super::Checked),
+    Collected(Collected),
     Events(super::Events),
     Held(super::Held),
     Item(Box<super::Item>),
@@ -151,20 +152,6 @@ impl FromReply for Claimed {
         match reply {
             Reply::Items(page) => Some(Self::Items(page.items)),
             Reply::Pipeline(pipeline) => Some(Self::Pipeline(pipeline)),
-            _ => None,
-        }
-    }
-}
-
-impl FromReply for Collected {
-    fn from_reply(reply: Reply) -> Option<Self> {
-        match reply {
-            Reply::Collected(collected) => Some(collected),
-            // Older queues do not report blobs.
-            Reply::Changed(Changed { changed, .. }) => Some(Self {
-                changed,
-                ..Self::default()
-            }),
             _ => None,
         }
     }

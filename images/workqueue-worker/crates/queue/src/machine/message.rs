@@ -178,10 +178,9 @@ pub struct Leftovers {
     pub bytes: u64,
     /// The blobs that `POST /v1/gc` would remove.
     pub removable: Vec<Leftover>,
-    /// Number of objects that look like blobs of an older binary, but may belong to another queue or
-    /// program. `gc` never removes them.
+    /// Always 0. Clients of commit 13b9f1e9 require this member.
     pub unclear_blobs: u64,
-    /// Objects that may be blobs of an older binary.
+    /// Always empty. Clients of commit 13b9f1e9 require this member.
     pub unclear: Vec<Leftover>,
     /// Directories of other queues in the same store. `gc` removes nothing in them.
     pub other_queues: Vec<String>,
@@ -217,13 +216,13 @@ pub struct Checked {
 pub struct Known {
     /// The requested items that the queue knows.
     pub submitted: Vec<KnownItem>,
-    /// Whether the queue accepts `version` in submitted items.
+    /// Always true. Without it, a client of commit 13b9f1e9 submits items without `version`.
     #[serde(default)]
     pub tracks_versions: bool,
-    /// Whether the queue accepts `again_from` and `series`, and serves `/v1/published`.
+    /// Always true. Without it, a client of commit 13b9f1e9 refuses `--from` and `--prune`.
     #[serde(default)]
     pub tracks_outputs: bool,
-    /// Whether the queue accepts the members of a `version` after `series`, and `files` in `/v1/published`.
+    /// Always true. Clients refuse a queue that lacks this member, because it is too old for them.
     #[serde(default)]
     pub tracks_files: bool,
     /// In the response to a request without ids: whether the queue is still reading the files of `deps`.
@@ -412,7 +411,7 @@ pub struct Claim {
     /// Milliseconds to wait for an item if none is ready, at most 60000.
     #[serde(default)]
     pub wait_ms: u64,
-    /// Host name of the worker. It travels in a header, because older queues refuse unknown members.
+    /// Host name of the worker. It travels in a header, because queues refuse unknown members.
     #[serde(skip)]
     pub host: Option<String>,
 }
@@ -453,7 +452,7 @@ pub struct Report {
     pub log_key: Option<String>,
     /// CPU time and memory of the attempt.
     pub usage: Option<Usage>,
-    /// Why the worker returns the item, if it cannot run any. It travels in a header, because older queues refuse
+    /// Why the worker returns the item, if it cannot run any. It travels in a header, because queues refuse
     /// unknown members.
     pub worker_error: Option<String>,
     /// The change time (`ctime`) of each published file, by its name. Only a worker in the queue's process sets it.
@@ -518,18 +517,6 @@ impl Report {
             usage: None,
             worker_error: None,
             change_times: BTreeMap::new(),
-        }
-    }
-
-    /// Adds the CPU time and memory of the attempt. They are left out if the queue that has given
-    /// out the item runs an older binary, because that would refuse the report.
-    #[must_use]
-    pub fn with_usage(self, item: &Item, usage: Option<Usage>) -> Self {
-        // Older binaries do not say when an attempt has begun.
-        let is_accepted = item.started_at > WallMs::ZERO;
-        Self {
-            usage: usage.filter(|_| is_accepted),
-            ..self
         }
     }
 

@@ -101,7 +101,7 @@ export async function readFile(path) {
 }
 
 async function request(method, path, body, timeout = RESPONSE_TIMEOUT_MS) {
-  const headers = { 'wq-include': 'usage' };
+  const headers = {};
   const token = sessionStorage.getItem(TOKEN_KEY);
   if (token) headers.authorization = `Bearer ${token}`;
   if (body !== undefined) headers['content-type'] = 'application/json';

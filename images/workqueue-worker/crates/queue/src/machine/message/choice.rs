@@ -21,7 +21,6 @@ pub struct Choice {
     /// Text that the reason or the output of the last failed attempt contains.
     pub error: Option<String>,
     /// Cause of dead-lettered items, as `/v1/causes` lists it.
-    // Older binaries refuse fields that they do not know, so new ones are only sent if they are used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
     /// Text that the id or the name of a file contains. Upper and lower case are the same.

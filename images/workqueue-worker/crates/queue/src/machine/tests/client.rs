@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::edits::Project;
 use super::*;
 use crate::call::{
-    Abilities, Awaited, Batch, Call, CallRequest, Conclusion, Ending, Facts, FrontEnd, InputKeys,
+    Awaited, Batch, Call, CallRequest, Conclusion, Ending, Facts, FrontEnd, InputKeys,
     KnownSubmission, Payload, QueueSetup, Repeat, Restart, Step, decide,
 };
 use crate::id::{ItemId, name_before_hash};
@@ -38,7 +38,6 @@ impl Client {
             prunes: false,
         };
         let queue = QueueSetup {
-            abilities: Abilities::from(&project.ask(ask::Known(Vec::new()))),
             pipeline: project.bench.queue.pipeline().clone(),
             has_rejected_edit: false,
         };

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use testing::Rng;
-use timestamps::WallMs;
 
 use super::*;
 
@@ -284,19 +283,14 @@ fn usage_is_stored_for_failed_and_successful_attempts() {
         bench.now += Duration::from_mins(1);
         let item = bench.claim(1).remove(0);
         bench.now += Duration::from_millis(30);
-        let report = Report::new(&item, outcome).with_usage(&item, usage(cpu_ms));
+        let report = Report {
+            usage: usage(cpu_ms),
+            ..Report::new(&item, outcome)
+        };
         bench.ask(Request::Report(vec![report]));
     }
     let item = bench.item("x").unwrap();
     assert_eq!((item.usage, item.took_ms), (usage(7), 30));
     assert_eq!(item.started_at, bench.now - Duration::from_millis(30));
     assert_eq!(item.attempts[0].usage, usage(5));
-
-    // An older queue does not say when the attempt has begun, and refuses new fields.
-    let old = Item {
-        started_at: WallMs::ZERO,
-        ..item
-    };
-    let report = Report::new(&old, Outcome::Released).with_usage(&old, usage(1));
-    assert_eq!(report.usage, None);
 }
