@@ -101,15 +101,6 @@ pub enum Failure {
         /// Time until the current lease ends, if it is not renewed.
         retry_after: Duration,
     },
-    /// A sidecar of an earlier version may lead the election in another Kubernetes namespace.
-    #[error("{reason}")]
-    HeldInOtherNamespace {
-        leader: Lease,
-        /// Time until that lease ends, if it is not renewed.
-        retry_after: Duration,
-        /// Names both namespaces and the remedy.
-        reason: String,
-    },
     /// Another session with the same name holds the lease.
     #[error("a candidate with the same name, {}, leads the election in another session; if that lease \
              is yours, renew it, and otherwise queue with wait_ms; only processes that share a sidecar should \
@@ -158,10 +149,7 @@ impl Failure {
     /// Whether the cause is the lease of another candidate, for whose end a candidate can wait.
     #[must_use]
     pub fn is_held_by_other(&self) -> bool {
-        matches!(
-            self,
-            Self::Held { .. } | Self::HeldInOtherNamespace { .. } | Self::DuplicateId(_)
-        )
+        matches!(self, Self::Held { .. } | Self::DuplicateId(_))
     }
 
     /// Whether the cause is the place where leases are stored, and not the request or another

@@ -143,9 +143,7 @@ impl Candidate {
                 self.logged_reasons.clear();
                 self.campaign.elected(now, now);
             }
-            Err(Failure::Held { .. } | Failure::HeldInOtherNamespace { .. }) => {
-                self.campaign.not_elected()
-            }
+            Err(Failure::Held { .. }) => self.campaign.not_elected(),
             // The sidecar stops waiting for leases after a stop request.
             Err(_) if *self.stopping.borrow() => self.campaign.not_elected(),
             // The agent has logged the reason.

@@ -35,8 +35,8 @@ pub(crate) struct Countdown {
 #[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct LeaseExpiry {
-    /// The name of the election. Older sidecars leave it out.
-    pub(crate) election: Option<String>,
+    /// The name of the election.
+    pub(crate) election: String,
     /// Null if the election has no leader.
     pub(crate) countdown: Option<Countdown>,
 }
@@ -84,7 +84,7 @@ impl Api {
             remaining_ms_max: millis(expiry.remaining_max),
         });
         Ok(ok(&LeaseExpiry {
-            election: Some(election.to_string()),
+            election: election.to_string(),
             countdown,
         }))
     }

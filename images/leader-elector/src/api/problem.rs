@@ -170,9 +170,7 @@ impl Problem {
 impl From<Failure> for Problem {
     fn from(failure: Failure) -> Self {
         let (status, error) = match &failure {
-            Failure::Held { .. } | Failure::HeldInOtherNamespace { .. } => {
-                (StatusCode::CONFLICT, "held")
-            }
+            Failure::Held { .. } => (StatusCode::CONFLICT, "held"),
             Failure::DuplicateId(_) => (StatusCode::CONFLICT, "duplicate_id"),
             Failure::Lost(_) => (StatusCode::CONFLICT, "lost"),
             Failure::Refused(_) => (StatusCode::CONFLICT, "refused"),
@@ -190,11 +188,6 @@ impl From<Failure> for Problem {
             Failure::Held {
                 leader,
                 retry_after,
-            }
-            | Failure::HeldInOtherNamespace {
-                leader,
-                retry_after,
-                ..
             } => problem.with_leader(Some(&leader)).retry_after(retry_after),
             Failure::DuplicateId(leader) => problem.with_leader(Some(&leader)),
             Failure::Lost(leader) => problem.with_leader(leader.as_ref()),

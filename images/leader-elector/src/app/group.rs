@@ -62,10 +62,10 @@ impl Group {
             group: identity.group.clone(),
             pod: raft.follows_pods.then(PodState::default),
             log: None,
-            fencing: Some(FencingState {
+            fencing: FencingState {
                 group_name: raft.group_name.clone(),
                 ..FencingState::default()
-            }),
+            },
         };
         let frames = Arc::new(mailbox.clone());
         let transport =

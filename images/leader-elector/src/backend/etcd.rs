@@ -119,10 +119,10 @@ impl Etcd {
             let state = state.map_err(|error| read_failure(may_be_done, error))?;
             let own_record = state.leader.as_ref().filter(|leader| {
                 let has_token = token == FencingToken::UNSET || leader.token == token;
-                leader.belongs_to(session) && has_token
+                leader.session == session && has_token
             });
             let Some(leader) = own_record else {
-                let is_waiting = state.queue.iter().any(|record| record.belongs_to(session));
+                let is_waiting = state.queue.iter().any(|record| record.session == session);
                 if is_waiting || may_be_done {
                     client
                         .leave(election, session)

@@ -14,7 +14,6 @@ mod account;
 mod backoff;
 mod change;
 mod error;
-mod former;
 mod object;
 mod observe;
 mod server;
@@ -62,9 +61,6 @@ pub struct KubernetesConfig {
     pub url: String,
     /// The namespace of the Lease objects.
     pub namespace: String,
-    /// The namespace that the versions up to commit 2c55cfe use with the same settings, if it is another
-    /// one. This sidecar does not lead an election that has a leader there.
-    pub former_namespace: Option<String>,
     /// File with the bearer token. The file is read again after the token was replaced.
     pub token_file: Option<PathBuf>,
     /// Certificate of the CA that has signed the API server's certificate. The default is the system's CA bundle.
@@ -186,10 +182,6 @@ impl Kubernetes {
 
 /// Checks again and again whether the API server responds, and ends watches that are not needed.
 async fn check(objects: Arc<LeaseObjects>, election: Arc<str>, followers: Arc<Followers>) {
-    if let Some(former_namespace) = &objects.former_namespace {
-        // This logs a leader in that namespace at the start, and begins to measure its lease.
-        let _ = former_namespace.allow_acquire(&election).await;
-    }
     loop {
         let silence = objects.server.silence();
         let has_responded = objects.server.health().is_ok() && silence < CHECK_EVERY;
@@ -265,16 +257,6 @@ impl Backend for Kubernetes {
     fn expiry<'a>(&'a self, election: &'a Arc<str>) -> Reply<'a, Option<Expiry>> {
         Box::pin(async move {
             check_name(election)?;
-            if let Some(former_namespace) = &self.objects.former_namespace
-                && let Err(Failure::HeldInOtherNamespace {
-                    leader,
-                    retry_after,
-                    ..
-                }) = former_namespace.allow_acquire(election).await
-            {
-                return Ok(Some(Expiry::exact(&leader, retry_after)));
-            }
-
             let last_seen = self.objects.read(election).await.map_err(no_effect)?;
             let now = raft_leases::Boottime::now();
             let end = last_seen.ends().filter(|end| now < *end);

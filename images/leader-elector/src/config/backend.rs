@@ -104,9 +104,7 @@ pub(super) fn config(
     let backend = match flags.args.backend {
         BackendKind::Raft => BackendConfig::Raft(Box::new(raft::config(flags, id, warnings)?)),
         BackendKind::Etcd => BackendConfig::Etcd(etcd(flags)?),
-        BackendKind::Kubernetes => {
-            BackendConfig::Kubernetes(kubernetes(flags, elections, env, warnings)?)
-        }
+        BackendKind::Kubernetes => BackendConfig::Kubernetes(kubernetes(flags, elections, env)?),
         BackendKind::Single => BackendConfig::Single {
             token_floor: FencingToken(flags.args.token_floor),
         },
@@ -175,22 +173,35 @@ fn kubernetes(
     flags: &Flags<'_>,
     elections: &[Arc<str>],
     env: &dyn Environment,
-    warnings: &mut Vec<String>,
 ) -> Result<KubernetesConfig, ConfigError> {
     if let Some(name) = elections.iter().find(|name| !is_dns_name(name)) {
         let expected = "a name of a Lease in Kubernetes: lower-case letters, digits, - and .";
         return Err(flags.invalid_value("election", name, expected));
     }
     let config = api_server(flags, env)?;
-    if let Some(former) = &config.former_namespace {
-        let namespace = &config.namespace;
-        warnings.push(format!(
-            "Lease objects are in the namespace {namespace} of --kubeconfig, but earlier versions \
-             use {former}, so this sidecar does not lead an election that has a leader in {former}; \
-             set --election-namespace to choose one namespace"
-        ));
-    }
+    check_namespace(flags, &config.namespace, pod_namespace().as_deref())?;
     Ok(config)
+}
+
+/// Refuses a namespace from `--kubeconfig` that differs from the pod's. Sidecars without that file use the pod's
+/// namespace, so each of the two namespaces would get a leader.
+fn check_namespace(
+    flags: &Flags<'_>,
+    namespace: &str,
+    of_pod: Option<&str>,
+) -> Result<(), ConfigError> {
+    let is_from_kubeconfig =
+        flags.args.kubeconfig.is_some() && flags.args.election_namespace.is_none();
+    match of_pod {
+        Some(of_pod) if is_from_kubeconfig && of_pod != namespace => Err(flags.error(
+            "election-namespace",
+            format!(
+                "is required, because the context of --kubeconfig has the namespace {namespace}, and the pod is in \
+                 {of_pod}; set it to the one that has the election's Lease"
+            ),
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Checks how the API server is reached, and finds the namespace of the Lease objects.
@@ -232,19 +243,16 @@ pub(super) fn api_server(
         }
         None => None,
     };
-    let namespace_without_context = args
+    let namespace = args
         .election_namespace
         .clone()
+        .or(context_namespace)
         .or_else(|| pod_namespace().filter(|_| !is_late))
         .unwrap_or_else(|| "default".to_owned());
-    let namespace = context_namespace
-        .filter(|_| args.election_namespace.is_none())
-        .unwrap_or_else(|| namespace_without_context.clone());
     if namespace.len() > 63 || namespace.contains('.') || !is_dns_name(&namespace) {
         let expected = "the name of a Kubernetes namespace";
         return Err(flags.invalid_value("election-namespace", &namespace, expected));
     }
-    let former_namespace = Some(namespace_without_context).filter(|former| *former != namespace);
     let token_file = match &args.kubernetes_token_file {
         Some(path) => {
             check_readable(flags, "kubernetes-token-file", path)?;
@@ -264,7 +272,6 @@ pub(super) fn api_server(
         kubeconfig: args.kubeconfig.clone(),
         url,
         namespace,
-        former_namespace,
         token_file,
         ca,
         late_account,

@@ -307,33 +307,16 @@ fn leases_are_in_the_namespace_of_the_kubeconfigs_context() {
             file.display()
         );
         match config(&flags).backend {
-            BackendConfig::Kubernetes(backend) => (backend.namespace, backend.former_namespace),
+            BackendConfig::Kubernetes(backend) => backend.namespace,
             other => panic!("{flags} gave {other:?}"),
         }
     };
-    for (context, flags, expected, expected_former) in [
-        (", namespace: elect", "", "elect", Some("default")),
-        (
-            ", namespace: elect",
-            "--election-namespace prod",
-            "prod",
-            None,
-        ),
-        (
-            ", namespace: elect",
-            "--election-namespace elect",
-            "elect",
-            None,
-        ),
-        (", namespace: default", "", "default", None),
-        ("", "", "default", None),
-    ] {
-        let (namespace, former) = namespace(context, flags);
-        assert_eq!(
-            (&*namespace, former.as_deref()),
-            (expected, expected_former)
-        );
-    }
+    assert_eq!(namespace(", namespace: elect", ""), "elect");
+    assert_eq!(
+        namespace(", namespace: elect", "--election-namespace prod"),
+        "prod"
+    );
+    assert_eq!(namespace("", ""), "default");
 }
 
 #[test]

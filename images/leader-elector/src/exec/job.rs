@@ -377,7 +377,7 @@ fn validity(leadership: &Leadership<'_>) -> Option<Validity> {
     })
 }
 
-/// Sends the history to the sidecar whenever it changes. Any response counts, including the 404 of an older sidecar.
+/// Sends the history to the sidecar whenever it changes. Any response counts, because a refusal would be repeated.
 async fn keep_reporting(
     mut history: watch::Receiver<History<'_>>,
     sidecar: Option<&Sidecar<'_>>,

@@ -8,7 +8,7 @@ use raft_leases::Boottime;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::sidecar::{RequestError, Sidecar};
+use super::sidecar::Sidecar;
 use super::state_file::PublishedState;
 use crate::agent::SHARED_ELECTION_REMEDY;
 use crate::api::exec::Countdown;
@@ -60,8 +60,6 @@ impl LeaderWatch {
                         }
                     }
                 }
-                // An older sidecar lacks the call, and can only tell whether there is a lease.
-                Err(RequestError::Refused(_)) if sidecar.knows_leader().await => break,
                 // A backend may extend all leases after an outage.
                 Ok(None) | Err(_) => first_sighting = None,
             }

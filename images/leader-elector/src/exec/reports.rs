@@ -32,7 +32,7 @@ impl Reports {
     }
 }
 
-/// Any response ends the attempts, including the 404 of an older sidecar.
+/// Any response ends the attempts, because a refusal would be repeated.
 async fn deliver(request: RequestBuilder) {
     while let Some(attempt) = request.try_clone() {
         if attempt.send().await.is_ok() {

@@ -177,20 +177,10 @@ impl<'c> Sidecar<'c> {
         send(self.request(Method::GET, &path)).await
     }
 
-    /// Whether the sidecar names a leader, which may be dead.
-    pub(super) async fn knows_leader(&self) -> bool {
-        let (path, pointer) = match &self.config.election {
-            Some(election) => (format!("/v1/elections/{election}"), "/leader/holder"),
-            None => ("/".to_owned(), "/name"),
-        };
-        let state = send::<Value>(self.request(Method::GET, &path)).await;
-        state.is_ok_and(|state| state.pointer(pointer).is_some_and(|name| name != ""))
-    }
-
     /// The metadata of the current leader, if that is an `exec`.
     pub(super) async fn leader_metadata(&self) -> Option<ExecMetadata> {
         // Without `--election`, only the sidecar knows the name.
-        let election = self.expiry().await.ok()?.election?;
+        let election = self.expiry().await.ok()?.election;
         let request = self.request(Method::GET, &format!("/v1/elections/{election}"));
         let state: Value = send(request).await.ok()?;
         ExecMetadata::deserialize(state.pointer("/leader/metadata")?).ok()

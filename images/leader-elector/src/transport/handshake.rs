@@ -8,8 +8,6 @@
 //! ```
 //!
 //! The connection uses the newest version that both sides speak, so a group can be upgraded member by member.
-//! The first releases speak only version 1 and refuse any other number in the place of the oldest version. They fill
-//! the last 8 bytes with random numbers and do not read them.
 //!
 //! With a shared secret, each side then proves by HMAC-SHA256 that it knows the secret. The proof covers both greetings
 //! and the role of the side, so it fits no other connection and cannot be sent back. The keys of the two directions
@@ -33,7 +31,7 @@ const MAGIC: &[u8; 8] = b"lelector";
 const HEAD_BYTES: usize = MAGIC.len() + 2 + 1;
 /// The process and fresh random bytes.
 const RANDOM_BYTES: usize = 8 + 16;
-/// Marks the newest version in a greeting. The first releases send random bytes instead.
+/// Marks the newest version in a greeting.
 const NEWEST: &[u8; 6] = b"newest";
 const GREETING_BYTES: usize = HEAD_BYTES + RANDOM_BYTES + NEWEST.len() + 2;
 /// Maximum size of a hello. It has up to 99 founders with names of up to 253 bytes.
@@ -252,7 +250,7 @@ fn check_group_names(own: &Hello, other: &Hello) -> Result<(), Failure> {
 /// Appends a signed hello.
 pub(super) fn append_hello(key: &Key, own: &Hello, sequence: u64, bytes: &mut Vec<u8>) {
     let start = bytes.len();
-    let hello = own.to_bytes_in(key.version());
+    let hello = own.to_bytes();
     key.append(bytes, Kind::Hello, own.group_id(), sequence, |bytes| {
         bytes.extend(hello)
     });
@@ -317,14 +315,9 @@ fn agree_on_version(
 ) -> Result<u16, Failure> {
     let [.., n0, n1] = *theirs;
     let oldest = u16::from_be_bytes([theirs[MAGIC.len()], theirs[MAGIC.len() + 1]]);
-    let has_newest = theirs[HEAD_BYTES + RANDOM_BYTES..].starts_with(NEWEST);
     let their_versions = Versions {
         oldest,
-        newest: if has_newest {
-            u16::from_be_bytes([n0, n1])
-        } else {
-            oldest
-        },
+        newest: u16::from_be_bytes([n0, n1]),
     };
     let version = versions.common(their_versions).ok_or(Failure::Version {
         ours: versions,

@@ -77,6 +77,7 @@ impl Key {
         Self { version, code }
     }
 
+    #[cfg(test)]
     pub(super) fn version(&self) -> u16 {
         self.version
     }

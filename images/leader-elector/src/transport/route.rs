@@ -91,7 +91,7 @@ impl Route {
 
     /// Queues a hello, which is never dropped.
     pub(super) fn greet(&self, own: &Hello) {
-        let hello = own.to_bytes_in(self.key.version());
+        let hello = own.to_bytes();
         let append = |bytes: &mut Vec<u8>| bytes.extend(hello);
         self.queue
             .lock()

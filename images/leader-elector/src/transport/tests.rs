@@ -75,7 +75,7 @@ fn hello(id: u64, name: &str, group: Option<Group>) -> Hello {
         group,
         pod: None,
         log: None,
-        fencing: None,
+        fencing: Default::default(),
     }
 }
 

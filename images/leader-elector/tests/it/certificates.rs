@@ -45,7 +45,8 @@ fn wait_for_status(sidecar: &mut Child, probe: SocketAddr, status: &str) {
 #[test]
 fn an_api_server_without_tls_needs_no_certificates() {
     let server = ApiServer::start();
-    let (mut sidecar, probe) = start("kubernetes", &["--kubernetes-url", &server.url()]);
+    let flags = ["--kubernetes-url", &server.url(), "--election-namespace=ns"];
+    let (mut sidecar, probe) = start("kubernetes", &flags);
     wait_for_status(&mut sidecar, probe, "pass");
 }
 

@@ -26,7 +26,7 @@ fn python() {
 
 #[test]
 fn four_gunicorn_workers() {
-    if let Some(programs) = testing::python::programs("gunicorn==23.0.0") {
+    if let Some(programs) = testing::python::programs("gunicorn==27.0.1") {
         check(&Client::Gunicorn(programs.join("python")));
     }
 }
@@ -92,7 +92,7 @@ fn only_the_leader_resigns_at_exit_with_a_new_api_token(client: &Client) {
     leader.await_exit();
 }
 
-/// Older sidecars reject a body with further members. The API's token comes from a variable here.
+/// The API's token comes from a variable here.
 fn only_session_and_token_are_sent(client: &Client) {
     let project = Project::new();
     let address = free_address();

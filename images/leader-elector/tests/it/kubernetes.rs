@@ -1,6 +1,5 @@
 //! Tests with a simulated API server.
 
-mod former_namespace;
 mod late_token;
 mod outages;
 
@@ -32,7 +31,6 @@ impl Cluster {
             kubeconfig: None,
             url: server.url(),
             namespace: "ns".to_owned(),
-            former_namespace: None,
             token_file: None,
             ca: None,
             late_account: None,

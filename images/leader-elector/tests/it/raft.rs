@@ -12,7 +12,7 @@ use leader_elector::backend::Backend;
 use leader_elector::backend::raft::Raft;
 use leader_elector::driver::{self, Driver, Input, Mailbox, Peers};
 use parking_lot::Mutex;
-use raft_leases::bootstrap::Hello;
+use raft_leases::bootstrap::{FencingState, Hello};
 use raft_leases::replica::{Options, Replica};
 use raft_leases::store::MemoryStore;
 use raft_leases::wire::Frame;
@@ -99,7 +99,7 @@ impl Deployment for Group {
                 group: None,
                 pod: None,
                 log: None,
-                fencing: None,
+                fencing: FencingState::default(),
             };
             let options = options(id, name);
             let election = options.tick * 2 * u32::from(options.election_ticks);
@@ -108,6 +108,9 @@ impl Deployment for Group {
                 own: id,
                 network: Arc::clone(&network),
             });
+            network.mailboxes.lock().insert(id, mailbox.clone());
+            // The real transport sends the first hello when it connects.
+            link.greet(hello.clone());
             let driver = Driver::new(
                 inbox,
                 Box::new(store),
@@ -117,12 +120,7 @@ impl Deployment for Group {
                 hello,
                 Duration::ZERO,
             );
-            sidecars.push(Arc::new(Raft::new(
-                mailbox.clone(),
-                driver.shared(),
-                election,
-            )));
-            network.mailboxes.lock().insert(id, mailbox);
+            sidecars.push(Arc::new(Raft::new(mailbox, driver.shared(), election)));
             std::thread::spawn(move || driver.run(|| {}));
         }
         let first = network.mailboxes.lock()[&first].clone();

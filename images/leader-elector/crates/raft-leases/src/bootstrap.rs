@@ -105,9 +105,9 @@ pub struct Hello {
     pub group: Option<Group>,
     /// Present if the member follows its pods.
     pub pod: Option<PodState>,
-    /// Missing before version 3 of the peer protocol.
-    pub fencing: Option<FencingState>,
-    /// Missing before version 4 of the peer protocol.
+    /// What the member knows about rival groups.
+    pub fencing: FencingState,
+    /// Missing in the first hellos after a start, until the member has read its log.
     pub log: Option<LogState>,
 }
 
@@ -157,15 +157,13 @@ impl Hello {
     /// The value of `--group`.
     #[must_use]
     pub fn group_name(&self) -> Option<&Arc<str>> {
-        self.fencing.as_ref()?.group_name.as_ref()
+        self.fencing.group_name.as_ref()
     }
 
     /// The group that the member is ready to bootstrap, or [`GroupId::NONE`].
     #[must_use]
     pub fn proposal(&self) -> GroupId {
-        self.fencing
-            .as_ref()
-            .map_or(GroupId::NONE, |it| it.proposal)
+        self.fencing.proposal
     }
 
     /// Whether both members belong to a group, but not to the same one.
@@ -174,20 +172,12 @@ impl Hello {
         self.group.is_some() && other.group.is_some() && self.group_id() != other.group_id()
     }
 
-    /// The rank of the member's group. An older version never yields to another group, so its rank is the highest.
-    fn rank(&self) -> Option<u64> {
-        match &self.fencing {
-            Some(fencing) => fencing.rank,
-            None => self.pod.as_ref()?.has_quorum.then_some(u64::MAX),
-        }
-    }
-
     /// A bound for the tokens of the member's log, if the hello shows that they are above `token`.
     pub(crate) fn tokens_above(&self, token: FencingToken) -> Option<FencingToken> {
         if let Some(log) = &self.log {
             return (log.superseded_token > token).then_some(log.superseded_token);
         }
-        let rank = self.fencing.as_ref()?.rank?;
+        let rank = self.fencing.rank?;
         let bound = FencingToken(rank.checked_add(1)? << fence::RANK_SHIFT);
         (rank > token.0 >> fence::RANK_SHIFT).then_some(bound)
     }
@@ -202,16 +192,11 @@ impl Hello {
         self.log.as_ref()?.generation
     }
 
-    fn sees_higher_rank(&self) -> bool {
-        self.fencing.as_ref().is_some_and(|it| it.sees_higher_rank)
-    }
-
-    /// Whether the member's group grants leases. An older version without `--follow-pods` does not say so.
+    /// Whether the member's group grants leases.
     pub(crate) fn may_grant(&self) -> bool {
-        match (&self.pod, &self.fencing) {
-            (Some(pod), _) => pod.has_quorum,
-            (None, Some(fencing)) => fencing.rank.is_some() && !fencing.sees_higher_rank,
-            (None, None) => self.group.is_some(),
+        match &self.pod {
+            Some(pod) => pod.has_quorum,
+            None => self.fencing.rank.is_some() && !self.fencing.sees_higher_rank,
         }
     }
 }

@@ -111,7 +111,8 @@ impl Recovery {
             (Some(sender), _) if self.newest.supersedes(sender) => {
                 is_expected && self.newest.can_overwrite(sender)
             }
-            // The sender runs an older version. Even a refusal would pass the recovered term on to its generation.
+            // The sender has just started, or its log is empty. Even a refusal would pass the recovered term on to its
+            // generation.
             (None, Frame::Raft(message)) => {
                 !self.newest.supersedes_term(message.term)
                     && (is_expected || replica.may_be_led_by(from))
@@ -134,7 +135,7 @@ impl Recovery {
             Superseded::announce(now, own, leases.unwrap_or_default())
         });
 
-        own.fencing.get_or_insert_default().rank = None;
+        own.fencing.rank = None;
         if let Some(pod) = &mut own.pod {
             pod.has_quorum = false;
         }

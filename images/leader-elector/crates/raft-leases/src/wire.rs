@@ -31,13 +31,10 @@ pub const FRAME_BYTES_MAX: usize = 16 * 1024 * 1024;
 ///   member by member.
 /// - New kinds of frames are sent only on connections that have agreed on the new version.
 /// - New commands get into the log only when all members speak the new version, because every member applies the log.
-///
-/// Version 2 adds [`Hello::pod`](crate::bootstrap::Hello::pod), version 3
-/// [`Hello::fencing`](crate::bootstrap::Hello::fencing), and version 4 [`Hello::log`](crate::bootstrap::Hello::log).
 pub const PROTOCOL_VERSION: u16 = 4;
 
 /// The oldest version of the peer protocol that this release supports.
-pub const PROTOCOL_VERSION_OLDEST: u16 = 1;
+pub const PROTOCOL_VERSION_OLDEST: u16 = 4;
 
 /// Maximum number of proposals in a frame or a log entry. A larger batch is divided.
 pub const PROPOSALS_MAX: usize = 16 * 1024;

@@ -60,7 +60,7 @@ pub(super) struct RemovedLeader {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum QueuePlace {
     /// This candidate holds the lease. The second value has the tokens granted so far.
-    Leads(Record, GrantedTokens),
+    Leads(Record),
     /// The election is free, and this candidate is the next one.
     Next(Record, GrantedTokens),
     /// Other candidates come first.
@@ -180,11 +180,11 @@ impl Cache {
             return QueuePlace::Unknown;
         };
         if let Some(leader) = &state.leader
-            && leader.belongs_to(session)
+            && leader.session == session
         {
-            return QueuePlace::Leads(leader.clone(), state.tokens);
+            return QueuePlace::Leads(leader.clone());
         }
-        let is_own = |record: &Record| record.belongs_to(session);
+        let is_own = |record: &Record| record.session == session;
         let may_grant = state.leader.is_none() && state.check_format().is_ok();
         match state.queue.first() {
             Some(first) if may_grant && is_own(first) => {

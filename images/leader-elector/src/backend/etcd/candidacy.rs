@@ -75,24 +75,7 @@ impl EtcdClient {
                 .map_err(|error| read_failure(may_be_done, error))?;
             if let Some(leader) = state.leader.as_ref().filter(|leader| leader.is_of(acquire)) {
                 // An earlier copy of the request may have got the lease under another session.
-                let session = if leader.belongs_to(acquire.session) {
-                    acquire.session
-                } else {
-                    leader.session
-                };
-                if state.tokens.needs_repair(leader, session) {
-                    let repair = self
-                        .keys
-                        .repair_leader(election, leader, session, state.tokens);
-                    self.change(repair).await.map_err(change_failure)?;
-                    continue;
-                }
-                let token = leader.token;
-                let claim = Claim {
-                    election,
-                    session,
-                    token,
-                };
+                let claim = Claim::of(election, &self.keys.lease(leader));
                 let grant = self.confirm(claim).await?;
                 guard.session = None;
                 return Ok(grant);
@@ -277,13 +260,7 @@ impl EtcdClient {
             changes.mark_unchanged();
             let mut awaits_deleted_lease = false;
             match self.cache.queue_place(election, session) {
-                QueuePlace::Leads(record, tokens) if tokens.needs_repair(&record, session) => {
-                    // If the store does not respond, the next keep-alive is followed by another try.
-                    let repair = self.keys.repair_leader(election, &record, session, tokens);
-                    self.log_failed_change(election, self.change(repair).await);
-                }
-                QueuePlace::Leads(record, _) => {
-                    // A record that needs no repair has the session of this candidate.
+                QueuePlace::Leads(record) => {
                     let claim = Claim::of(election, &self.keys.lease(&record));
                     match self.confirm(claim).await {
                         Ok(grant) => return WaitResult::Granted(grant),
@@ -331,7 +308,7 @@ impl EtcdClient {
             return false;
         };
         let mut records = state.leader.iter().chain(&state.queue);
-        !records.any(|record| record.belongs_to(session))
+        !records.any(|record| record.session == session)
     }
 
     /// Logs why a change for a waiting candidate has failed. Its client is not notified, and keeps waiting.

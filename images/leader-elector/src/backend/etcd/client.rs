@@ -153,7 +153,7 @@ impl EtcdClient {
         let Some(removed) = self.cache.removed_leader(claim.election) else {
             return;
         };
-        let is_own = removed.record.belongs_to(claim.session)
+        let is_own = removed.record.session == claim.session
             && [FencingToken::UNSET, removed.record.token].contains(&claim.token);
         let is_last_holder =
             state.leader.is_none() && state.tokens.highest() <= removed.record.token;

@@ -92,8 +92,7 @@ pub(super) struct RecordValue {
     pub(super) metadata: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) request_id: Option<String>,
-    /// The session, if it differs from the id of the etcd lease. Earlier versions drop this member when
-    /// they grant the lease to a waiting candidate.
+    /// The session, if it differs from the id of the etcd lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     session: Option<u64>,
 }
@@ -264,30 +263,6 @@ impl Keys {
         json!({ "compare": compare, "success": success, "failure": [] })
     }
 
-    /// Writes the record of a holder anew, with its session and a new token. Does nothing if a lease
-    /// was granted since `tokens` was read.
-    pub(super) fn repair_leader(
-        &self,
-        election: &str,
-        leader: &Record,
-        session: Session,
-        tokens: GrantedTokens,
-    ) -> Value {
-        let value = RecordValue {
-            token: self.token_after(tokens).0,
-            session: session_to_store(session, leader.lease_id),
-            ..leader.value.clone()
-        };
-        json!({
-            "compare": [
-                compare_revision(&self.of(election, LEADER), leader.revision),
-                compare_revision(&self.of(election, TOKEN), tokens.revision),
-            ],
-            "success": self.grant(election, &value, leader.lease_id),
-            "failure": [],
-        })
-    }
-
     /// Deletes the key of a record. Does nothing if the key was changed in the meantime.
     pub(super) fn remove(&self, election: &str, record: &Record) -> Value {
         let key = self.name(election, &record.key);
@@ -455,14 +430,9 @@ impl Record {
         Duration::from_millis(self.value.ttl_ms)
     }
 
-    /// Whether this is the record of a session, even if an earlier version has dropped the session.
-    pub(super) fn belongs_to(&self, session: Session) -> bool {
-        self.session == session || self.lease_id == LeaseId::of(session)
-    }
-
     /// Whether this is the candidate of `acquire`, or of an earlier copy of the same request.
     pub(super) fn is_of(&self, acquire: &Acquire) -> bool {
-        self.belongs_to(acquire.session)
+        self.session == acquire.session
             || (self.value.request_id.is_some()
                 && self.value.request_id.as_deref() == acquire.request_id.as_deref()
                 && *self.value.holder == *acquire.holder)
@@ -473,13 +443,6 @@ impl GrantedTokens {
     /// The highest token so far.
     pub(super) fn highest(self) -> FencingToken {
         self.last.max(self.highest)
-    }
-
-    /// Whether an earlier version has granted a lease without its session, or with a token that is not
-    /// above all earlier ones.
-    pub(super) fn needs_repair(self, leader: &Record, session: Session) -> bool {
-        let has_low_token = leader.value.token == 0 && leader.token <= self.highest;
-        has_low_token || leader.session != session
     }
 
     /// Stores the value of the key `token`, or `None` if it was deleted.

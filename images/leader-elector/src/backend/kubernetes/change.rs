@@ -20,8 +20,6 @@ const ATTEMPTS_MAX: usize = 16;
 const CONFLICT_JITTER: Duration = Duration::from_millis(30);
 /// Pause before a candidate reads a Lease again that this sidecar does not watch.
 const RETRY_EVERY: Duration = Duration::from_secs(2);
-/// Pause before a candidate reads a Lease again that is held in the former namespace.
-const FORMER_RETRY_EVERY: Duration = Duration::from_millis(500);
 /// Longest random pause of waiting candidates when a Lease becomes free.
 const FREE_JITTER: Duration = Duration::from_millis(20);
 
@@ -71,9 +69,6 @@ impl LeaseObjects {
                     self.until_free(&acquire.election, &mut changes, retry)
                         .await;
                 }
-                Failure::HeldInOtherNamespace { .. } => {
-                    sleep_until(until.min(now + FORMER_RETRY_EVERY)).await;
-                }
                 Failure::NoQuorum(_)
                 | Failure::AccessDenied(_)
                 | Failure::NoNamespace(_)
@@ -120,9 +115,6 @@ impl LeaseObjects {
 
     /// Acquires a lease if it is free or has expired.
     async fn take(self: &Arc<Self>, acquire: &Acquire) -> Result<Grant, Failure> {
-        if let Some(former_namespace) = &self.former_namespace {
-            former_namespace.allow_acquire(&acquire.election).await?;
-        }
         let mut guard = LeaseGuard {
             objects: self,
             election: &acquire.election,
@@ -205,9 +197,6 @@ impl LeaseObjects {
     pub(super) async fn renew(&self, claim: Claim<'_>) -> Result<Grant, Failure> {
         let election = claim.election;
         let is_own = |object: &Object| object.is_held_by(claim.session, claim.token);
-        if let Some(former_namespace) = &self.former_namespace {
-            former_namespace.allow_renewal(election).await?;
-        }
         let mut last_seen = self.last_seen(election);
         let mut is_repeated = false;
         for _ in 0..ATTEMPTS_MAX {

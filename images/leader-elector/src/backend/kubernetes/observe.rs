@@ -26,7 +26,6 @@ use kube::api::WatchEvent;
 use super::KubernetesConfig;
 use super::backoff::{RETRY, jitter, next_pause};
 use super::error::Error;
-use super::former::FormerNamespace;
 use super::object::Object;
 use super::server::{Events, Server};
 use crate::backend::views::{Observation, Source, Views};
@@ -61,7 +60,6 @@ const KEPT_MAX: usize = 2 * ELECTIONS_MAX;
 /// All known Lease objects.
 pub(super) struct LeaseObjects {
     pub(super) server: Server,
-    pub(super) former_namespace: Option<FormerNamespace>,
     pub(super) views: Views,
     pub(super) acquire_log: Arc<AcquireLog>,
     /// Lowest token that may be given.
@@ -159,7 +157,6 @@ impl ObservedLease {
 impl LeaseObjects {
     pub(super) fn new(config: &KubernetesConfig) -> anyhow::Result<Self> {
         Ok(Self {
-            former_namespace: FormerNamespace::new(config)?,
             server: Server::new(config)?,
             views: Views::default(),
             acquire_log: Arc::default(),

@@ -209,6 +209,7 @@ async fn another_version_is_refused() {
     let mut stream = TcpStream::connect(node.address).await.unwrap();
     let mut greeting = [0; 43];
     greeting[..11].copy_from_slice(b"lelector\x00\x63\x01");
+    greeting[35..].copy_from_slice(b"newest\x00\x63");
     stream.write_all(&greeting).await.unwrap();
     node.refuses(Refused::Version).await;
 }

@@ -64,7 +64,7 @@ fn every_session_gets_a_positive_id_of_its_own() {
 }
 
 #[test]
-fn leases_with_negative_ids_go_on_beside_the_old_version() {
+fn leases_with_negative_ids_go_on() {
     run::<Store>(async |place| {
         let [a, b] = place.sidecars();
         let election: Arc<str> = "e".into();
@@ -86,10 +86,7 @@ fn leases_with_negative_ids_go_on_beside_the_old_version() {
         a.renew(claim(SIGN | 1)).await.unwrap();
         a.resign(claim(SIGN | 1), None).await.unwrap();
         let second = a.renew(claim(SIGN | 2)).await.unwrap();
-
-        // The old version knows a candidate by the id of its etcd lease, and drops its session.
-        let id = lease_ids(&place.server).into_iter().max().unwrap();
-        old.hand_over("e", id.cast_unsigned());
+        a.resign(claim(SIGN | 2), None).await.unwrap();
         let third = third.end().await.unwrap();
         assert_eq!(third.lease.session, Session(chosen_session));
         assert!(third.lease.token > second.lease.token);

@@ -1,4 +1,4 @@
-//! Sidecars on an etcd that an older version of leader-elector has used, or still uses.
+//! Sidecars on an etcd that an older version of leader-elector has used.
 //!
 //! The version of commit e882618 stores no tokens: the token of a lease is `--token-floor` plus the
 //! revision of etcd that granted it. [`OldVersion`] sends the same transactions as that version.
@@ -30,7 +30,12 @@ impl OldVersion<'_> {
     /// Takes a free election and returns the token.
     pub(super) fn take(&self, election: &str, holder: &str, session: u64) -> FencingToken {
         self.grant_lease(session);
-        self.grant(election, &value(holder), session, Vec::new())
+        let token = base64(format!("/leader-elector/{election}/token").as_bytes());
+        let revision = self.change(vec![
+            put(&leader_key(election), &value(holder), session),
+            json!({ "request_put": { "key": token, "value": "" } }),
+        ]);
+        FencingToken(self.token_floor + revision)
     }
 
     /// Waits for an election that is held.
@@ -48,30 +53,9 @@ impl OldVersion<'_> {
             .unwrap();
     }
 
-    /// Gives an election to a waiting candidate of any version and returns the token. Fields that the
-    /// old version does not know are lost.
-    pub(super) fn hand_over(&self, election: &str, session: u64) -> FencingToken {
-        let key = queue_key(election, session);
-        let mut value = stored(self.server, &key);
-        for unknown in ["token", "format", "session"] {
-            value.as_object_mut().unwrap().remove(unknown);
-        }
-        self.grant(election, &value, session, vec![delete(&key)])
-    }
-
     fn grant_lease(&self, session: u64) {
         let request = json!({ "ID": lease_id(session), "TTL": "20" });
         self.server.request("/v3/lease/grant", &request).unwrap();
-    }
-
-    fn grant(&self, election: &str, value: &Value, session: u64, more: Vec<Value>) -> FencingToken {
-        let token = base64(format!("/leader-elector/{election}/token").as_bytes());
-        let mut changes = vec![
-            put(&leader_key(election), value, session),
-            json!({ "request_put": { "key": token, "value": "" } }),
-        ];
-        changes.extend(more);
-        FencingToken(self.token_floor + self.change(changes))
     }
 
     /// Returns the revision of the change.
@@ -241,61 +225,6 @@ fn tokens_grow_whatever_the_floor_and_the_order_of_versions() {
                 highest = token;
             }
         }
-    });
-}
-
-// === both versions at once ===
-
-#[test]
-fn a_candidate_that_the_old_version_grants_the_lease_gets_a_higher_token() {
-    run::<Store>(async |place| {
-        let old = OldVersion {
-            server: &place.server,
-            token_floor: 0,
-        };
-        let sidecar = sidecar(&place.server, 0);
-        let first = take(&sidecar, lease_request("e", "a", 1)).await.unwrap();
-        resign(&sidecar, "e", &first).await.unwrap();
-
-        old.take("e", "b", 2);
-        let waiting = waits(&sidecar, lease_request("e", "c", 3));
-        wait_until("it waits", async || place.waiting("e").await == Some(1)).await;
-        let low = old.hand_over("e", 3);
-        assert!(
-            low < first.lease.token,
-            "the old version does not know the token"
-        );
-        let second = waiting.end().await.unwrap();
-        assert!(
-            second.lease.token > first.lease.token,
-            "{second:?} after {first:?}"
-        );
-        renew(&sidecar, "e", &second).await.unwrap();
-    });
-}
-
-#[test]
-fn a_request_sent_again_gets_a_higher_token_than_the_old_version_gave() {
-    run::<Store>(async |place| {
-        let old = OldVersion {
-            server: &place.server,
-            token_floor: 0,
-        };
-        let sidecar = sidecar(&place.server, 0);
-        let first = take(&sidecar, lease_request("e", "a", 1)).await.unwrap();
-        resign(&sidecar, "e", &first).await.unwrap();
-
-        let low = old.take("e", "b", 2);
-        assert!(
-            low < first.lease.token,
-            "the old version does not know the token"
-        );
-        let again = take(&sidecar, lease_request("e", "b", 2)).await.unwrap();
-        assert!(
-            again.lease.token > first.lease.token,
-            "{again:?} after {first:?}"
-        );
-        renew(&sidecar, "e", &again).await.unwrap();
     });
 }
 

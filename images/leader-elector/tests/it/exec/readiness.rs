@@ -1,7 +1,5 @@
 //! A new follower is ready only after it has seen a living leader.
 
-use testing::server::Server;
-
 use super::*;
 use crate::support::apiserver::ApiServer;
 use crate::support::{Group, etcd};
@@ -120,23 +118,4 @@ fn with_kubernetes_and_without_a_role() {
     let [a, b] = ["a", "b"].map(|id| start(id, &server));
     only_a_renewed_lease_counts(a.address("http"), b.address("http"));
     assert!(follower.readiness().unwrap_err().contains(NO_LEADER));
-}
-
-#[test]
-fn a_sidecar_without_the_calls_of_exec_only_has_to_know_a_lease() {
-    let (_sidecar, address) = patient_sidecar(&[]);
-    let older = Server::streaming(move |request, stream| {
-        let mut request = request.clone();
-        request.path = request.path.replace("/v1/exec/", "/v1/unknown/");
-        request.forward(address, stream)?;
-        stream.shutdown(std::net::Shutdown::Both)
-    });
-    let mut leader = exec(older.address, &[], "read line; exit 3");
-    leader.logged(LEADS);
-    let follower = Follower::start(older.address, "jobs");
-    until("the follower is ready", || follower.readiness().is_ok());
-
-    leader.write_line("crash");
-    assert_eq!(leader.end().code(), Some(3));
-    follower.exec.logged(LEADS);
 }

@@ -122,3 +122,39 @@ fn raft_without_a_label_needs_no_token() {
         sidecar.logged("the application became the leader");
     }
 }
+
+#[test]
+fn a_kubeconfig_with_another_namespace_than_the_pod_needs_the_flag() {
+    let server = ApiServer::start();
+    let directory = tempfile::tempdir().unwrap();
+    let account = directory.path().join(ACCOUNT);
+    fs::create_dir_all(&account).unwrap();
+    let kubeconfig = directory.path().join("kubeconfig");
+    let text = format!(
+        "current-context: c\n\
+         contexts: [{{name: c, context: {{cluster: c, user: u, namespace: ns}}}}]\n\
+         clusters: [{{name: c, cluster: {{server: '{}'}}}}]\n\
+         users: [{{name: u, user: {{}}}}]\n",
+        server.url()
+    );
+    fs::write(&kubeconfig, text).unwrap();
+    let kubeconfig = format!("--kubeconfig={}", kubeconfig.display());
+    let start = |pod_namespace: &str, flags: &[&str]| {
+        fs::write(account.join("namespace"), pod_namespace).unwrap();
+        let flags = [&["--backend=kubernetes", &kubeconfig], flags].concat();
+        start_in_pod(directory.path(), 1, &flags)
+    };
+
+    let Some(mut refused) = start("shop", &[]) else {
+        return;
+    };
+    assert_eq!(refused.end().code(), Some(2));
+    let log = refused.log().join("\n");
+    assert!(log.contains("--election-namespace"), "{log}");
+    assert_eq!(server.requests(), 0);
+
+    let _chosen = start("shop", &["--election=chosen", "--election-namespace=ns"]);
+    until("the sidecar leads", || server.lease("chosen").is_some());
+    let _equal = start("ns", &["--election=equal"]);
+    until("the sidecar leads", || server.lease("equal").is_some());
+}

@@ -19,9 +19,6 @@ use testing::server::{Request, Server, respond};
 use store::{Refusal, Store};
 
 const PREFIX: &str = "/apis/coordination.k8s.io/v1/namespaces/ns/leases";
-/// A second namespace, whose Lease objects cannot be watched. All further namespaces are forbidden.
-pub(crate) const OTHER_NAMESPACE: &str = "default";
-const OTHER_PREFIX: &str = "/apis/coordination.k8s.io/v1/namespaces/default/leases";
 
 /// The faults that are switched on.
 #[derive(Debug, Default)]
@@ -71,7 +68,6 @@ struct Shared {
 #[derive(Default)]
 struct State {
     store: Store,
-    other_store: Store,
     faults: Faults,
     /// Number of requests that are being served, and of those that got status 429.
     served: usize,
@@ -279,9 +275,7 @@ impl State {
             return Some((401, status(401, "Unauthorized")));
         }
         let listing = request.path.split('?').next() == Some(PREFIX) && request.method == "GET";
-        let is_in_other_namespace = request.path.starts_with(OTHER_PREFIX);
-        let is_allowed = request.path.starts_with(PREFIX)
-            || (is_in_other_namespace && query(request, "watch").is_none());
+        let is_allowed = request.path.starts_with(PREFIX);
         if faults.forbidden || !is_allowed || (faults.no_watch && listing) {
             return Some((403, status(403, "leases.coordination.k8s.io is forbidden")));
         }
@@ -303,10 +297,8 @@ impl State {
 
     fn handle(&mut self, request: &Request) -> (u16, Value) {
         let path = request.path.split('?').next().unwrap();
-        let (store, rest) = match path.strip_prefix(OTHER_PREFIX) {
-            Some(rest) => (&mut self.other_store, Some(rest)),
-            None => (&mut self.store, path.strip_prefix(PREFIX)),
-        };
+        let store = &mut self.store;
+        let rest = path.strip_prefix(PREFIX);
         let name = rest.map(|rest| rest.trim_start_matches('/'));
         let body = || serde_json::from_str(request.text()).unwrap();
         let result = match (request.method.as_str(), name) {

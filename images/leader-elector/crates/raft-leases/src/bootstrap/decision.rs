@@ -47,7 +47,7 @@ impl Bootstrap {
     /// Decides the next step, and updates the proposal in `own`, which the caller must send to the other members.
     pub fn decide(&mut self, now: Boottime, own: &mut Hello, known: &KnownPeers) -> Decision {
         let previous_agreement = self.agreement.take();
-        own.fencing.get_or_insert_default().proposal = GroupId::NONE;
+        own.fencing.proposal = GroupId::NONE;
         if let Some(decision) = existing_group(own, known) {
             return decision;
         }
@@ -56,7 +56,7 @@ impl Bootstrap {
             Err(reason) => return Decision::Wait(reason),
         };
 
-        own.fencing.get_or_insert_default().proposal = group.id;
+        own.fencing.proposal = group.id;
         let mut founders = known.others(own).filter(|it| group.has_founder(it.id));
         if !founders.all(|it| it.proposal() == group.id) {
             return Decision::Wait(WaitReason(

@@ -13,14 +13,13 @@ use crate::codec::{CodecError, Reader, Writer};
 use crate::election::NAME_BYTES_MAX;
 use crate::generation::Generation;
 use crate::membership::MEMBERS_MAX;
-use crate::wire::PROTOCOL_VERSION;
 use crate::{ElectionDigest, FencingToken, MemberId};
 
 /// Begins the hashed data, so that no other use of SHA-256 gives the same value.
 const GROUP_DOMAIN: &[u8] = b"leader-elector group 1\0";
-/// Begins the [`FencingState`] of a hello. A [`PodState`] in its place begins with 0 or 1.
+/// Begins the [`FencingState`] of a hello.
 const FENCING_TAG: u8 = 2;
-/// Begins the [`LogState`] of a hello.
+/// Begins the [`LogState`] of a hello. A [`PodState`] in its place begins with 0 or 1.
 const LOG_TAG: u8 = 3;
 
 // === impl GroupId ===
@@ -141,15 +140,9 @@ impl Hello {
         self.group.as_ref().map_or(GroupId::NONE, |group| group.id)
     }
 
-    /// The encoded hello, in the newest version of the peer protocol.
+    /// The encoded hello.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        self.to_bytes_in(PROTOCOL_VERSION)
-    }
-
-    /// The encoded hello, without the parts that this version of the peer protocol does not have.
-    #[must_use]
-    pub fn to_bytes_in(&self, version: u16) -> Vec<u8> {
         let mut writer = Writer::default();
         writer
             .number(self.id.0)
@@ -158,19 +151,11 @@ impl Hello {
             .text(&self.advertise);
         writer.number(u64::from(self.expected));
         Group::write_optional(self.group.as_ref(), &mut writer);
-        if let Some(fencing) = &self.fencing
-            && version >= 3
-        {
-            fencing.write(&mut writer);
-        }
-        if let Some(log) = &self.log
-            && version >= 4
-        {
+        self.fencing.write(&mut writer);
+        if let Some(log) = &self.log {
             log.write(&mut writer);
         }
-        if let Some(pod) = &self.pod
-            && version >= 2
-        {
+        if let Some(pod) = &self.pod {
             pod.write(&mut writer);
         }
         writer.bytes
@@ -189,10 +174,7 @@ impl Hello {
             advertise: reader.text(ADDRESS_BYTES_MAX)?,
             expected: u16::try_from(reader.number()?).map_err(|_| CodecError::Large)?,
             group: Group::read_optional(&mut reader)?,
-            fencing: match bytes.get(bytes.len() - reader.remaining()) {
-                Some(&FENCING_TAG) => Some(FencingState::read(&mut reader)?),
-                _ => None,
-            },
+            fencing: FencingState::read(&mut reader)?,
             log: match bytes.get(bytes.len() - reader.remaining()) {
                 Some(&LOG_TAG) => Some(LogState::read(&mut reader)?),
                 _ => None,

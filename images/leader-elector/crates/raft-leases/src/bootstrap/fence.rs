@@ -73,9 +73,12 @@ impl Fence {
 
         // Only a group that can grant leases has a rank. One member that sees a higher one fences its whole group.
         let rank = (has_quorum && has_seed).then_some(last_token.0 >> RANK_SHIFT);
-        own.fencing.get_or_insert_default().rank = rank;
-        own.fencing.get_or_insert_default().sees_higher_rank = sees_higher_rank(own, known);
-        if known.group_members(own).any(Hello::sees_higher_rank) {
+        own.fencing.rank = rank;
+        own.fencing.sees_higher_rank = sees_higher_rank(own, known);
+        if known
+            .group_members(own)
+            .any(|it| it.fencing.sees_higher_rank)
+        {
             self.outranked_until = now + self.delay;
         }
 
@@ -101,12 +104,12 @@ impl Fence {
 
 /// Whether a connected group has a higher rank than the member's own. The id of the group breaks a tie.
 fn sees_higher_rank(own: &Hello, known: &KnownPeers) -> bool {
-    let ranks = known.group_members(own).filter_map(Hello::rank);
+    let ranks = known.group_members(own).filter_map(|it| it.fencing.rank);
     // A group without a quorum grants nothing. If it yielded, each Raft election of the winner would fence both groups.
     let Some(own_rank) = ranks.max() else {
         return false;
     };
     known
         .rivals(own)
-        .any(|rival| (rival.rank(), rival.group_id()) > (Some(own_rank), own.group_id()))
+        .any(|rival| (rival.fencing.rank, rival.group_id()) > (Some(own_rank), own.group_id()))
 }

@@ -23,7 +23,7 @@ fn hello(id: u64, name: &str, expected: u16) -> Hello {
         group: None,
         pod: None,
         log: None,
-        fencing: Some(FencingState::default()),
+        fencing: FencingState::default(),
     }
 }
 
@@ -47,7 +47,7 @@ fn in_group(hello: Hello, group: &Group) -> Hello {
 /// A member of a group that grants leases.
 fn granting(hello: Hello, group: &Group) -> Hello {
     let mut hello = in_group(hello, group);
-    hello.fencing.get_or_insert_default().rank = Some(1);
+    hello.fencing.rank = Some(1);
     hello
 }
 
@@ -248,44 +248,35 @@ proptest! {
 }
 
 #[test]
-fn a_hello_has_only_the_parts_that_its_receiver_can_read() {
-    let plain = Hello {
-        fencing: None,
-        ..hello(1, "a", 3)
-    };
+fn the_optional_parts_of_a_hello_are_read_in_any_combination() {
     let pod = PodState {
         is_stopping: true,
         has_quorum: false,
         contacts: vec![(MemberId(2), "10.0.0.2:4041".into())],
     };
-    let in_pod = Hello {
-        pod: Some(pod),
-        ..plain.clone()
+    let fencing = FencingState {
+        group_name: Some("shop".into()),
+        proposal: GroupId(u128::MAX - 1),
+        rank: Some(7),
+        sees_higher_rank: true,
     };
-    let fencing = Hello {
-        fencing: Some(FencingState {
-            group_name: Some("shop".into()),
-            proposal: GroupId(u128::MAX - 1),
-            rank: Some(7),
-            sees_higher_rank: true,
-        }),
-        ..in_pod.clone()
+    let log = LogState {
+        generation: Some(Generation::of(1 << 50, 1 << 33)),
+        superseded_token: FencingToken(9),
+        superseded_leases: vec![(ElectionDigest::of("jobs"), Duration::from_secs(3))],
+        is_split: true,
+        silent: vec![MemberId(2)],
     };
-    let newest = Hello {
-        log: Some(LogState {
-            generation: Some(Generation::of(1 << 50, 1 << 33)),
-            superseded_token: FencingToken(9),
-            superseded_leases: vec![(ElectionDigest::of("jobs"), Duration::from_secs(3))],
-            is_split: true,
-            silent: vec![MemberId(2)],
-        }),
-        ..fencing.clone()
-    };
-    for (version, expected) in [(1, plain), (2, in_pod), (3, fencing), (4, newest.clone())] {
-        assert_eq!(
-            Hello::from_bytes(&newest.to_bytes_in(version)),
-            Ok(expected)
-        );
+    for pod in [None, Some(pod)] {
+        for log in [None, Some(log.clone())] {
+            let sent = Hello {
+                fencing: fencing.clone(),
+                log,
+                pod: pod.clone(),
+                ..hello(1, "a", 3)
+            };
+            assert_eq!(Hello::from_bytes(&sent.to_bytes()), Ok(sent));
+        }
     }
 }
 
