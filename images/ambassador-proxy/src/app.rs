@@ -172,11 +172,9 @@ fn warn_of_high_memory_limit(memory_max: u64) {
 /// Gives the management interface the metrics, the health check and the description of the pools.
 fn connect_management(handle: &Handle, workers: &Arc<Workers>) {
     let source = Arc::clone(workers);
-    let reload_counter = handle.clone();
     handle.set_metrics(move |families| {
-        let [(_, successful_reloads), _] = reload_counter.reloads();
         let pools = source.pools();
-        metrics::read(&pools, source.handles(), successful_reloads, families);
+        metrics::read(&pools, source.handles(), families);
     });
     handle.set_charts(&metrics::CHARTS);
     handle.set_error_charts(&metrics::ERROR_CHARTS);

@@ -2,7 +2,7 @@
 
 use cache_protocol::commands::{self, Keyless, Route};
 use cache_protocol::keys::Layout;
-use management::docs::{MarkerError, metrics_table, reference_page, splice};
+use management::docs::{MarkerError, reference_page, splice};
 
 use crate::config::args::command;
 use crate::{IMAGE, metrics};
@@ -10,12 +10,13 @@ use crate::{IMAGE, metrics};
 /// Replaces all generated tables in the text of the reference page.
 pub(crate) fn splice_all(text: &str) -> Result<String, MarkerError> {
     let text = splice(text, "commands", &commands())?;
-    let mut metrics = metrics::declared();
-    let text = reference_page(&text, &IMAGE, &command(), &[management::RELOAD], &metrics)?;
-
-    // One sentence of the page describes the aliases.
-    metrics.retain(|metric| metric.help != metrics::ALIAS_HELP);
-    splice(&text, "metrics", &metrics_table(&metrics))
+    reference_page(
+        &text,
+        &IMAGE,
+        &command(),
+        &[management::RELOAD],
+        &metrics::declared(),
+    )
 }
 
 /// The table of all Redis commands, grouped by how the proxy handles them.

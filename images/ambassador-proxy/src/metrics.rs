@@ -11,20 +11,6 @@ use crate::stats_port::{add_up, pool_values, server_values};
 use crate::worker::Handle;
 use crate::workers::{ServedPool, Workers};
 
-/// Aliases for the metrics of [`WorkerStats`], in the same order. Dashboards and alerts may use them.
-const WORKER_ALIASES: [&str; 9] = [
-    "ambassador_proxy_proxy_accepted_total",
-    "ambassador_proxy_proxy_refused_clients_total",
-    "ambassador_proxy_proxy_protocol_errors_total",
-    "ambassador_proxy_proxy_slow_clients_total",
-    "ambassador_proxy_proxy_over_memory_total",
-    "ambassador_proxy_proxy_stray_replies_total",
-    "ambassador_proxy_proxy_late_replies_total",
-    "ambassador_proxy_proxy_turns_total",
-    "ambassador_proxy_proxy_bytes_held",
-];
-pub(crate) const ALIAS_HELP: &str = "Alias of a metric whose name does not repeat `proxy_`";
-
 /// The charts in the web UI.
 pub(crate) const CHARTS: [Chart; 4] = [
     Chart::new(
@@ -48,17 +34,12 @@ pub(crate) const ERROR_CHARTS: [Chart; 1] = [Chart::new(
 /// All metrics, for the reference page.
 pub(crate) fn declared() -> Vec<Metric> {
     let mut families = Families::default();
-    read(&[], &[], 0, &mut families);
+    read(&[], &[], &mut families);
     families.declared()
 }
 
-/// Adds the metrics of these workers and pools to `families`. `reloads` is the number of successful reloads.
-pub(crate) fn read(
-    pools: &[ServedPool],
-    workers: &[Handle],
-    reloads: u64,
-    families: &mut Families,
-) {
+/// Adds the metrics of these workers and pools to `families`.
+pub(crate) fn read(pools: &[ServedPool], workers: &[Handle], families: &mut Families) {
     let labelled_pools = || pools.iter().map(|pool| ([pool.conf.name.as_str()], pool));
     let pool_rows: Vec<_> = labelled_pools()
         .map(|(labels, pool)| (labels, pool_values(pool)))
@@ -87,16 +68,6 @@ pub(crate) fn read(
     add_table(families, ServerStats::DESCRIPTIONS, &server_rows);
 
     let sum = add_up(workers.iter().map(|worker| worker.stats.values()));
-    let aliases = WORKER_ALIASES.iter().zip(WorkerStats::DESCRIPTIONS);
-    for (column, (name, description)) in aliases.enumerate() {
-        let metric = Metric {
-            name,
-            help: ALIAS_HELP,
-            ..metric_of(description)
-        };
-        let value = sum.get(column).copied().unwrap_or_default();
-        families.put(metric, [([""; 0], value)]);
-    }
     add_table(families, WorkerStats::DESCRIPTIONS, &[([], sum)]);
     families.gauges(
         "ambassador_proxy_server_live",
@@ -130,19 +101,6 @@ pub(crate) fn read(
         discovering.map(|(labels, pool)| (labels, pool.source.discovery_error().is_some())),
     );
     families.gauge("ambassador_proxy_workers", "Worker threads", workers.len());
-    families.gauge("ambassador_proxy_proxy_workers", ALIAS_HELP, workers.len());
-    families.counter(
-        "ambassador_proxy_proxy_reloads_total",
-        "Successful configuration reloads; prefer `mgmt_reloads_total`",
-        reloads,
-    );
-
-    families.gauges(
-        "ambassador_proxy_server_ejected_at_microseconds",
-        &["pool", "server"],
-        "Alias of `ambassador_proxy_server_ejected_at_seconds`, in microseconds",
-        servers().map(|(pool, index, _, labels)| (labels, pool.links[index].ejected_at().ticks())),
-    );
 }
 
 /// Adds a metric for each column of a table of counters. Each row has its labels and its values.

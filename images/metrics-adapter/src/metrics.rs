@@ -29,7 +29,6 @@ const BUILD_INFO_HELP: &str = "Always 1; the version label is the version of met
 pub fn declared() -> Vec<Metric> {
     let mut own = Families::default();
     adapter::http(&state::Counters::default(), Load::default(), 0, &mut own);
-    adapter::reloads([("", 0); 2], &mut own);
     adapter::inputs(&[], 0, &mut own);
     adapter::pushed(
         &Counters::default(),
@@ -62,7 +61,6 @@ pub(crate) fn read(app: &AppState, all: &mut Families) {
         app.listener.tls_failed(),
         all,
     );
-    adapter::reloads(app.handle.reloads(), all);
     adapter::inputs(&live.pulled, live.probes.sessions().len(), all);
     if let Some(ingest) = &app.ingest {
         let counters = ingest.counters();

@@ -22,13 +22,13 @@ pub(crate) struct Options {
 #[derive(Args, Debug)]
 pub(crate) struct CtlArgs {
     /// Address of the admin interface, such as 127.0.0.1:9612 or a URL. Default: auto-detected
-    #[arg(long, global = true, alias = "admin-addr", value_name = "URL")]
+    #[arg(long, global = true, value_name = "URL")]
     pub(crate) url: Option<String>,
     /// Unix socket of the admin interface, instead of --url
-    #[arg(long, global = true, alias = "admin-socket", value_name = "PATH")]
+    #[arg(long, global = true, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
     /// File with the token. Default: the file that the running process uses
-    #[arg(long, global = true, alias = "admin-token-file", value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
     /// Print the response as JSON
     #[arg(long, global = true)]

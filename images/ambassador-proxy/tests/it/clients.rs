@@ -109,7 +109,7 @@ fn redis_py_5() {
 /// This library always sends `HELLO 3`, and does not fall back to RESP2 if that is refused.
 #[test]
 fn redis_py_8_1() {
-    redis_py("redis==8.1.*");
+    redis_py("redis==8.2.*");
 }
 
 #[test]

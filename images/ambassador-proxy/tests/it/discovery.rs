@@ -50,7 +50,10 @@ fn primaries_are_followed_after_the_only_configured_node_has_died() {
         client.query(&["GET", &format!("{number}:key")]);
         servers(&proxy).contains(&new_primary)
     });
-    assert_eq!(proxy.metric("ambassador_proxy_proxy_reloads_total"), 1.0);
+    assert_eq!(
+        proxy.metric(r#"mgmt_reloads_total{outcome="success"}"#),
+        1.0
+    );
 }
 
 #[test]

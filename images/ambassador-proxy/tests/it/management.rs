@@ -19,10 +19,7 @@ fn subject() -> Subject {
         program: env!("CARGO_BIN_EXE_ambassador-proxy").into(),
         setup,
         resting: &[],
-        misnamed: &[(
-            "ambassador_proxy_server_ejected_at_microseconds",
-            "dashboards of older versions use it",
-        )],
+        misnamed: &[],
     }
 }
 

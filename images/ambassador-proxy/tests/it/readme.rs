@@ -51,7 +51,7 @@ fn pools_on_the_page_about_servers_pass_the_check_without_a_warning() {
     fs::copy(certificate.key, dir.path().join("tls.key")).unwrap();
     fs::write(dir.path().join("password"), "secret\n").unwrap();
 
-    let page = include_str!("../../../../docs/ambassador-proxy/servers.md");
+    let page = testing::readme::read("docs/ambassador-proxy/servers.md");
     let blocks: Vec<&str> = page.split("```yaml\n").skip(1).collect();
     assert!(!blocks.is_empty());
     for block in blocks {

@@ -112,7 +112,10 @@ fn a_client_that_waits_for_a_frozen_primary_is_disconnected_at_the_failover() {
     let mut client = Client::connect(port);
     assert_eq!(client.query(&["SET", "second", "2"]), "+OK\r\n");
     assert_eq!(group.replica.query(&["get", "second"]), "2");
-    assert_eq!(proxy.metric("ambassador_proxy_proxy_reloads_total"), 1.0);
+    assert_eq!(
+        proxy.metric(r#"mgmt_reloads_total{outcome="success"}"#),
+        1.0
+    );
 }
 
 #[test]

@@ -89,7 +89,7 @@ impl<'a> Request<'a> {
             is_multiline: false,
             lines_before: 0,
             lines_after: 0,
-            is_ordered: args.ordered && !args.unordered,
+            is_ordered: args.ordered,
         };
         if request.since > request.until {
             let message = format!(

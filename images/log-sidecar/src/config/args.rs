@@ -126,9 +126,6 @@ pub(crate) struct TimeArgs {
     /// Download less where objects record no times, by assuming that timestamps never go back by more than a day
     #[arg(long, num_args = 0)]
     pub(crate) ordered: bool,
-    /// Find lines whose timestamps go back by any amount. This is the default, and overrides --ordered
-    #[arg(long, num_args = 0)]
-    pub(crate) unordered: bool,
 }
 
 /// Arguments of `ls`.

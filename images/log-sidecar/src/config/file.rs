@@ -14,7 +14,7 @@ use tailing::generation::PLACE_NAMES;
 use tailing::seal::Layout;
 use tailing::tail::{PartialLine, Policy};
 
-use super::keys::{FileKeys, LogKeys, LogStoreKeys, NAME, Preset, RedactValue, SpareValue};
+use super::keys::{FileKeys, LogKeys, LogStoreKeys, NAME, Preset, RedactValue};
 use super::{Config, DateFrom, Logs, PROCESS_NAMES, Spare, StoreConfig, names, placeholder_value};
 use crate::pattern::{Exclude, Pattern};
 use crate::times::{Description, Descriptions};
@@ -104,7 +104,7 @@ pub(super) fn parse(path: &Path, text: &str, env: &dyn Environment) -> Result<Co
         let expected = "an age above zero, such as 7d; remove the key to save all files";
         return Err(top.at("ignore-older").invalid_value(expected));
     }
-    let has_daily_prefixes = has_date || keys.roll.0 || keys.cut.roll.0;
+    let has_daily_prefixes = has_date || keys.roll.0;
     let policy = Policy {
         raw: keys.cut.raw.0,
         age: whole_millis(keys.cut.age),
@@ -123,10 +123,7 @@ pub(super) fn parse(path: &Path, text: &str, env: &dyn Environment) -> Result<Co
             Layout::Classic => PartialLine::AfterAge,
         },
     };
-    let spare = match keys.spare {
-        Some(SpareValue::Mapping(spare)) => spare,
-        _ => Default::default(),
-    };
+    let spare = keys.spare.unwrap_or_default();
     Ok(Config {
         logs: all_logs,
         descriptions,

@@ -8,7 +8,6 @@ use management::settings::{Expected, scalar, schema, words};
 use object_storage::StoreKeys;
 use schemars::{JsonSchema, json_schema};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use tailing::generation::Compression;
 use tailing::seal::Layout;
 
@@ -57,8 +56,7 @@ pub(super) struct FileKeys {
     /// lines. Unlimited by default.
     pub(super) max_pinned: Option<Bytes<0, BYTES_MAX>>,
     /// Resource limits that protect the application.
-    #[schemars(with = "Option<SpareKeys>")]
-    pub(super) spare: Option<SpareValue>,
+    pub(super) spare: Option<SpareKeys>,
 }
 
 /// An object store bucket or a local directory. Credentials come from the environment.
@@ -120,8 +118,6 @@ pub(super) struct CutKeys {
     pub(super) age: Time,
     /// Seal a log after this long without new lines.
     pub(super) idle: Time,
-    /// Alias of `roll`.
-    pub(super) roll: Daily,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -139,13 +135,6 @@ pub(super) struct RedactKeys {
     pub(super) name: String,
     /// Regular expression that matches the secret.
     pub(super) pattern: String,
-}
-
-#[derive(Deserialize)]
-pub(super) enum SpareValue {
-    Mapping(SpareKeys),
-    /// Released versions ignore a value such as `off`.
-    Text(IgnoredAny),
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -188,7 +177,6 @@ impl Default for CutKeys {
             raw: Bytes::mib::<64>(),
             age: Time::seconds::<60>(),
             idle: Time::seconds::<{ 24 * 3600 }>(),
-            roll: Daily(false),
         }
     }
 }

@@ -228,7 +228,6 @@ fn an_old_line_among_later_ones_is_found() {
         (false, 4 * DAY, 4 * DAY - 300, &["cat"]),
         (true, 0, 3 * DAY, &["cat"]),
         (false, 0, 3 * DAY, &["cat"]),
-        (false, 0, 3 * DAY, &["cat", "--unordered"]),
         (false, 0, 3 * DAY, &["cat", "--times", "rfc3339"]),
         (false, 0, DAY - 10, &["cat", "--ordered"]),
     ] {

@@ -68,16 +68,6 @@ pub(super) fn http(http: &state::Counters, requests: Load, tls_failed: u64, all:
     );
 }
 
-/// A released alias of a metric that all images have.
-pub(super) fn reloads(by_outcome: [(&str, u64); 2], all: &mut Families) {
-    all.counters(
-        "metrics_adapter_reloads_total",
-        &["outcome"],
-        "Configuration reloads; same as `mgmt_reloads_total`",
-        by_outcome.map(|(outcome, count)| ([outcome], count)),
-    );
-}
-
 /// Pulled inputs, with the number of targets of `/probe` whose sessions are kept.
 pub(super) fn inputs(inputs: &[Arc<Pulled>], sessions: usize, all: &mut Families) {
     scrapes(inputs, all);

@@ -126,6 +126,4 @@ fn the_time_of_an_ejection_is_in_seconds() {
         (now - 3600.0..=now).contains(&ejected),
         "{ejected} is no time in seconds"
     );
-    let old_name = r#"ambassador_proxy_server_ejected_at_microseconds{pool="p",server="a"}"#;
-    assert_eq!(proxy.metric(old_name), ejected * 1e6);
 }

@@ -136,7 +136,7 @@ impl Proxy {
     /// Runs `ctl` with these arguments.
     pub(crate) fn ctl(&self, arguments: &str) -> Finished {
         run(
-            &format!("ctl --admin-addr {} {arguments}", self.admin),
+            &format!("ctl --url {} {arguments}", self.admin),
             Path::new("/"),
         )
     }
