@@ -164,9 +164,10 @@ fn a_full_server_is_not_reported_as_a_wrong_password() {
     let mut operator = Client::connect(setup.redis.port);
     assert_eq!(operator.query(&["CONFIG", "SET", "maxclients", "1"]), OK);
 
-    let reply = Client::query_once(setup.port, &["SUBSCRIBE", "news"]);
-    assert_eq!(reply, "-ERR max number of clients reached\r\n");
+    // A connection that the proxy has opened before the limit was set can still respond, and so clear the failure.
     wait_until("the health check has the reason", || {
+        let reply = Client::query_once(setup.port, &["SUBSCRIBE", "news"]);
+        assert_eq!(reply, "-ERR max number of clients reached\r\n");
         setup
             .proxy
             .servers_error()
