@@ -10,7 +10,7 @@ use axum::routing::{MethodFilter, MethodRouter};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
-use crate::security::Granted;
+use crate::security::{Granted, Stranger};
 use crate::{Problem, Scope};
 
 /// An HTTP call. `R` is the type of the permissions that a token can have, and `H` is the type of the handler.
@@ -168,6 +168,10 @@ pub fn router<S: Clone + Send + Sync + 'static>(calls: &[AdminCall<S>]) -> Route
             let granted = request.extensions().get::<Granted>();
             if granted.is_some_and(|Granted(scope)| *scope >= needed) {
                 return next.run(request).await;
+            }
+            if let Some(stranger) = request.extensions().get::<Stranger>() {
+                let flag = format!("--{needed}-token-file");
+                return stranger.refusal(&flag).into_response();
             }
             let detail = format!(
                 "the token is valid, but does not allow this request; use the token of --{needed}-token-file"

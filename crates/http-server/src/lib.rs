@@ -20,6 +20,7 @@ pub mod problem;
 
 pub mod login;
 pub mod security;
+mod socket_owner;
 pub mod token;
 
 pub use calls::{AdminCall, Endpoint};

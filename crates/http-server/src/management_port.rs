@@ -2,7 +2,6 @@
 //!
 //! Unlike a [`crate::Listener`], these sockets are never closed, and they may use the reserved file descriptors.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::Context;
 use std::time::Duration;
@@ -27,6 +26,7 @@ const PROBE_LIFE_MAX: Duration = Duration::from_mins(1);
 pub struct ManagementPort {
     slots: Arc<Slots>,
     life_max: Option<Duration>,
+    identifies_clients: bool,
 }
 
 impl ManagementPort {
@@ -36,15 +36,18 @@ impl ManagementPort {
         Self {
             slots: Arc::new(Slots::new("probe", CONNECTIONS_MAX, None)),
             life_max: Some(PROBE_LIFE_MAX),
+            identifies_clients: false,
         }
     }
 
     /// A socket of the admin interface, which leaves some file descriptors to the probe port. `name` is for the log.
     #[must_use]
     pub fn admin(name: &'static str) -> Self {
+        crate::socket_owner::prepare();
         Self {
             slots: Arc::new(Slots::new(name, CONNECTIONS_MAX, Some(2))),
             life_max: None,
+            identifies_clients: true,
         }
     }
 
@@ -56,10 +59,8 @@ impl ManagementPort {
 
     /// Accepts TCP connections forever, and serves each in a task of `tasks`.
     pub async fn serve_tcp(self, socket: TcpListener, router: Router, tasks: TaskTracker) {
-        let serve = |stream, mut address: SocketAddr, slot| {
-            // A listener on both families sees an IPv4 client as `::ffff:A.B.C.D`.
-            address.set_ip(address.ip().to_canonical());
-            let peer = Some(Peer::Tcp(address));
+        let serve = |stream, _, slot| {
+            let peer = self.identifies_clients.then(|| Peer::of(&stream)).flatten();
             serve_peer(stream, slot, peer, router.clone(), self.life_max)
         };
         let accept = |context: &mut Context<'_>| socket.poll_accept(context);

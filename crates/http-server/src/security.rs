@@ -3,7 +3,8 @@
 //! Listening on loopback is not enough, because a web page can make a browser on the same machine send requests there.
 //! So requests with an `Origin` header or a foreign `Host` (DNS rebinding) are refused, and a request that changes
 //! something needs a header that an HTML form cannot set. If a token file is configured, everything but the probes
-//! needs the token. [`crate::login`] lets browsers submit it.
+//! needs the token. [`crate::login`] lets browsers submit it. Without a token file, other users of the machine are
+//! [`Stranger`]s.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -29,9 +30,32 @@ const OPEN_PATHS: &[&str] = &[
     "/metrics",
 ];
 
+const QUIT_PATH: &str = "/quitquitquit";
+
 /// The scope that a request has. [`guard`] adds it to the request, and each endpoint compares it with what it needs.
 #[derive(Clone, Copy, Debug)]
 pub struct Granted(pub Scope);
+
+/// Marks a request that has no token and is not known to come from root or the user of this process. It may read the
+/// status, but may neither change the process nor read its data.
+#[derive(Clone, Copy, Debug)]
+pub struct Stranger;
+
+impl Stranger {
+    /// The response to a request that a stranger may not make. `flag` is the setting that introduces a token.
+    #[must_use]
+    pub fn refusal(self, flag: &str) -> Problem {
+        let users = match rustix::process::geteuid().as_raw() {
+            0 => "root".to_owned(),
+            user => format!("root or user {user}"),
+        };
+        let detail = format!(
+            "without a token, this is allowed only for a client that is known to run as {users}; change the client's \
+             user, or start the process with {flag} and send that token"
+        );
+        Problem::new(StatusCode::FORBIDDEN, detail)
+    }
+}
 
 /// The status and the reason with which a request is refused.
 pub type Refusal = (StatusCode, &'static str);
@@ -45,9 +69,13 @@ pub async fn guard(
     if let Err((status, detail)) = check_browser(&access, request.headers()) {
         return Problem::new(status, detail).into_response();
     }
-    let Some(scope) = scope(&access, &request) else {
+    let Some(mut scope) = scope(&access, &request) else {
         return unauthorized(&access, &request);
     };
+    if is_stranger(&access, &request) {
+        scope = Scope::Read;
+        request.extensions_mut().insert(Stranger);
+    }
     if let Err(problem) = check_intent(&request) {
         return problem.into_response();
     }
@@ -91,6 +119,13 @@ fn scope(access: &Access, request: &Request) -> Option<Scope> {
     }
 }
 
+fn is_stranger(access: &Access, request: &Request) -> bool {
+    let peer = request.extensions().get::<Peer>();
+    // The main container of a Job stops its sidecars in this way, whatever its user is.
+    let is_open = access.is_in_pod && request.uri().path() == QUIT_PATH;
+    access.tokens.is_none() && !is_open && !peer.is_some_and(|peer| peer.is_own_user())
+}
+
 /// The response to a request without a valid token: a login form for browsers, an error for other clients.
 fn unauthorized(access: &Access, request: &Request) -> Response {
     let headers = request.headers();
@@ -108,10 +143,10 @@ fn unauthorized(access: &Access, request: &Request) -> Response {
 fn check_intent(request: &Request) -> Result<(), Problem> {
     let path = request.uri().path();
     // Scripts post to this alias without any header, so it is limited to this machine instead.
-    if path == "/quitquitquit" {
+    if path == QUIT_PATH {
         return match request.extensions().get() {
             Some(Peer::Unix) => Ok(()),
-            Some(Peer::Tcp(peer)) if peer.ip().to_canonical().is_loopback() => Ok(()),
+            Some(Peer::Tcp { address, .. }) if address.ip().is_loopback() => Ok(()),
             _ => Err(Problem::new(
                 StatusCode::FORBIDDEN,
                 "this endpoint accepts requests from its own machine only",

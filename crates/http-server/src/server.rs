@@ -18,13 +18,14 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
-use crate::Problem;
 use crate::exchange::FlushedIo;
 use crate::listener::{Listener, Slot};
 use crate::request_line::LenientIo;
+use crate::{Problem, socket_owner};
 
 /// How long the server waits for a complete request header. This timeout also closes idle connections.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,13 +38,45 @@ const UNSENT_BYTES_MAX: u32 = 256 * 1024;
 /// Extra time to finish the current response when a connection has reached its maximum age.
 const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The client of a connection. Every request to a management listener carries it as an extension.
+/// The client of a connection. Every request to the admin interface carries it as an extension.
 #[derive(Clone, Copy, Debug)]
 pub enum Peer {
-    /// A client of a TCP port, with its address.
-    Tcp(SocketAddr),
+    /// A client of a TCP port.
+    Tcp {
+        /// The address of the client.
+        address: SocketAddr,
+        /// See [`Peer::is_own_user`].
+        is_own_user: bool,
+    },
     /// A client of the admin socket. The socket's file mode controls access, so this client needs no token.
     Unix,
+}
+
+impl Peer {
+    /// Identifies the client of a connection that was just accepted. `None` if the connection is gone.
+    #[must_use]
+    pub fn of(stream: &TcpStream) -> Option<Self> {
+        // A listener on both families sees an IPv4 address as `::ffff:A.B.C.D`.
+        let canonical = |it: SocketAddr| SocketAddr::new(it.ip().to_canonical(), it.port());
+        let address = canonical(stream.peer_addr().ok()?);
+        let server = canonical(stream.local_addr().ok()?);
+        let is_own_user =
+            address.ip().is_loopback() && socket_owner::is_own_user_or_root(address, server);
+        Some(Self::Tcp {
+            address,
+            is_own_user,
+        })
+    }
+
+    /// Whether the client is known to run on this machine, as root or as the user of this process. Without tokens, only
+    /// such a client may change the process or read its data.
+    #[must_use]
+    pub fn is_own_user(self) -> bool {
+        match self {
+            Self::Tcp { is_own_user, .. } => is_own_user,
+            Self::Unix => true,
+        }
+    }
 }
 
 impl Listener {

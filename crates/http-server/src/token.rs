@@ -27,6 +27,8 @@ pub struct Access {
     pub image: &'static str,
     /// Whether the interface listens on a loopback address. Requests for other hosts are refused then.
     pub is_loopback: bool,
+    /// Whether this process runs in Kubernetes, where only the containers of its pod share its loopback address.
+    pub is_in_pod: bool,
     /// `None` if the interface needs no token.
     pub tokens: Option<Tokens>,
 }

@@ -27,7 +27,7 @@ pub use runtime::{Builder, Handle, StartError, metrics};
 pub use usual_file::UsualFile;
 
 pub use http_server::page::Chart;
-pub use http_server::security::{bearer, refuse_browsers};
+pub use http_server::security::{Stranger, bearer, refuse_browsers};
 pub use http_server::{
     AdminCall, Endpoint, LargeResponses, Listener, Peer, Problem, Scope, Slot, calls, escape_html,
     listener, page, serve_connection, serve_peer, serve_requests,
@@ -38,6 +38,7 @@ pub use lifecycle::{
     RestoreInterrupted, SaveTime, SavedState, Signal, State, Unhealthy, verify_saved_state,
 };
 pub use operator_tools::api::RELOAD;
+pub use operator_tools::command_output::COMMAND_OUTPUT;
 pub use operator_tools::inspect::{HELPER_ARGUMENT, was_helper};
 pub use operator_tools::{
     API_VERSION, Progress, Wrapped, ctl, facts, healthcheck, outcomes, pod, pod_page, published,

@@ -25,7 +25,7 @@ pub use crate::probes::PROBES;
 use crate::tools::TOOLS;
 pub use crate::tools::admin_endpoints;
 pub use crate::tools::reload::{RELOAD, RELOAD_CALL};
-use crate::{image_calls, page, pod, probes, tools};
+use crate::{command_output, image_calls, page, pod, probes, tools};
 
 pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024;
 /// How long a handler may take to begin its response. A body that is streamed afterwards has no time limit.
@@ -53,6 +53,7 @@ pub fn admin(parts: &ApiParts) -> Router {
         .with_state(parts.clone())
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
     let router = router
+        .layer(from_fn(command_output::hide_from_strangers))
         .layer(from_fn_with_state(Arc::clone(&parts.access), guard))
         .layer(from_fn(audit))
         .layer(map_request(without_empty_parameters));
@@ -128,8 +129,9 @@ async fn audit(request: Request, next: Next) -> Response {
     let method = request.method().clone();
     let path = request.uri().path().to_owned();
     let peer = match request.extensions().get::<Peer>() {
-        Some(Peer::Tcp(addr)) => addr.to_string(),
-        _ => "unix".to_owned(),
+        Some(Peer::Tcp { address, .. }) => address.to_string(),
+        Some(Peer::Unix) => "unix".to_owned(),
+        None => "gone".to_owned(),
     };
     let response = next.run(request).await;
     let status = response.status().as_u16();

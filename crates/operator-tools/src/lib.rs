@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 pub mod api;
+pub mod command_output;
 mod config_endpoint;
 mod exposition;
 mod fact_sources;

@@ -28,6 +28,7 @@ pub fn start(address: SocketAddr) -> io::Result<String> {
     let access = Arc::new(Access {
         image: pod_name().leak(),
         is_loopback: address.ip().is_loopback(),
+        is_in_pod: false,
         tokens: Some(tokens),
     });
 

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use telemetry::metrics::Format;
 use tokio::time::Instant;
 
-use crate::exposition;
 use crate::parts::{ApiParts, Part};
+use crate::{command_output, exposition};
 
 const fn probe(path: &'static str, about: &'static str) -> Endpoint {
     Endpoint {
@@ -107,7 +107,8 @@ async fn metrics(
     Ok(([(header::CONTENT_TYPE, format.content_type())], body).into_response())
 }
 
-fn probe_response(passes: bool, body: Value) -> Response {
+fn probe_response(passes: bool, mut body: Value) -> Response {
+    command_output::remove(&mut body);
     let status = if passes {
         StatusCode::OK
     } else {

@@ -11,6 +11,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use management::COMMAND_OUTPUT;
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::sync::oneshot;
@@ -197,7 +198,7 @@ impl CommandError {
         let tail = printed
             .iter()
             .filter_map(|file| tail(file, OUTPUT_TAIL_BYTES))
-            .fold(String::new(), |all, text| all + ": " + &text);
+            .fold(String::new(), |all, text| all + COMMAND_OUTPUT + &text);
         Self::Failed { code, tail }
     }
 }

@@ -351,7 +351,7 @@ fn serve_api(handle: &Handle, api: &Arc<Api>, listen: SocketAddr) -> Result<Arc<
     let serve = move |stream: TcpStream, slot| {
         // `TCP_NODELAY` sends the last, short packet of a response at once. The connection also works without it.
         let _ = stream.set_nodelay(true);
-        let peer = stream.peer_addr().ok().map(management::Peer::Tcp);
+        let peer = management::Peer::of(&stream);
         serve_peer(
             traffic.count(stream),
             slot,

@@ -36,6 +36,7 @@ pub mod server;
 mod signals;
 pub mod skip;
 pub mod transcript;
+pub mod users;
 pub mod verdict;
 pub mod wait;
 

@@ -45,6 +45,7 @@ impl Parts {
         let access = Access {
             image: image.name,
             is_loopback: admin_addr.ip().is_loopback(),
+            is_in_pod: shared.kubernetes,
             tokens,
         };
 

@@ -15,6 +15,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http_body_util::BodyExt;
 use http_server::page::File;
+use http_server::security::Stranger;
 use http_server::{Problem, Slot};
 
 use super::announcement;
@@ -22,13 +23,14 @@ use super::overview::{self, Unreadable};
 
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
+const LOGS: &str = "mgmt/v1/logs";
 /// The only paths that are forwarded, with the media types of their responses. Each needs at most the scope `read`.
 const FORWARDED: [(&str, &str); 8] = [
     ("metrics", TEXT),
     ("mgmt/v1/charts", JSON),
     ("mgmt/v1/config", JSON),
     ("mgmt/v1/locks", JSON),
-    ("mgmt/v1/logs", TEXT),
+    (LOGS, TEXT),
     ("mgmt/v1/network", JSON),
     ("mgmt/v1/status", JSON),
     ("mgmt/v1/threads", JSON),
@@ -47,6 +49,7 @@ async fn serve(
     Path((admin, path)): Path<(String, String)>,
     RawQuery(query): RawQuery,
     Extension(slot): Extension<Slot>,
+    stranger: Option<Extension<Stranger>>,
 ) -> Result<Response, Problem> {
     let not_found = || Problem::new(StatusCode::NOT_FOUND, "the read-only view has no such page");
     let admin: SocketAddr = admin.parse().map_err(|_| not_found())?;
@@ -63,6 +66,10 @@ async fn serve(
         .iter()
         .find(|(listed, _)| *listed == path)
         .ok_or_else(not_found)?;
+    // The neighbour would see the user of this process, and not that of the client.
+    if let Some(stranger) = stranger.filter(|_| *path == LOGS) {
+        return Err(stranger.refusal("--read-token-file"));
+    }
     if !announcement::find().await?.contains_key(&admin) {
         let detail =
             format!("no process of this pod has the admin address {admin}; it may have exited");

@@ -74,7 +74,7 @@ fn check_by_command() {
         "exec:test -e {} || {{ echo too busy; exit 3; }}",
         file.display()
     );
-    assert_check_decides(&check, "exit code 3: too busy", |passes| {
+    assert_check_decides(&check, "exit code 3", |passes| {
         if passes {
             fs::write(&file, "")
         } else {

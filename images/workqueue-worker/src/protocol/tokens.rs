@@ -98,6 +98,11 @@ impl Tokens {
         *self.preferred.lock() = Some(token);
     }
 
+    /// Whether there is a token file.
+    pub(crate) fn are_required(&self) -> bool {
+        self.file.is_some()
+    }
+
     pub(crate) fn admit(&self, headers: &HeaderMap, scope: Scope) -> bool {
         let Some(file) = &self.file else {
             return true;

@@ -458,7 +458,13 @@ async fn check_token(
         }
         Needs::ByBlobKey => Scope::Work,
     };
-    if let Err(refusal) = api.admit(request.headers(), scope) {
+    let peer = request.extensions().get::<Peer>();
+    let admitted = if api.tokens.are_required() || peer.is_some_and(|peer| peer.is_own_user()) {
+        api.admit(request.headers(), scope)
+    } else {
+        Err(management::Stranger.refusal("--token-file"))
+    };
+    if let Err(refusal) = admitted {
         bodies::discard(request.into_body());
         return refusal.into_response();
     }
@@ -600,7 +606,7 @@ async fn store(
     body: Body,
 ) -> Result<StatusCode, Problem> {
     let host = match peer {
-        Some(Extension(Peer::Tcp(address))) => Some(address.ip()),
+        Some(Extension(Peer::Tcp { address, .. })) => Some(address.ip()),
         _ => None,
     };
     let sender = Sender::remote(host, call_of(&key).unwrap_or_default());

@@ -13,19 +13,15 @@ stages:
   total: {kind: reduce, run: [sh, -c, 'cat \"$0\"/* | wc -l > \"$1\"', '{in_dir}', '{out}'], publish: totals, replace: true}
 ";
 
-/// Runs a command as a user to whom file permissions apply. The user `root` can read everything.
+/// Runs a command to which file permissions apply. With its capabilities, the user `root` can read everything.
 fn ask_as_user(served: &Served, args: &[&str]) -> Output {
     let url = served.url();
     let args = [args, &["--url", &url]].concat();
     let command = child::command(PROGRAM, &args);
     let is_root = user_id() == 0;
     let mut command = if is_root {
-        let user = [
-            "setpriv",
-            "--reuid=65534",
-            "--regid=65534",
-            "--clear-groups",
-        ];
+        // The queue serves no other user than its own.
+        let user = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"];
         child::through(&user, &command)
     } else {
         command

@@ -24,6 +24,26 @@ fn wait_for_readyz(probe: SocketAddr, status: u16) {
 }
 
 #[test]
+fn without_tokens_only_the_own_user_and_root_are_served() {
+    let queue = Served::new("stages: {copy: {run: [cat]}}");
+    let _server = queue.start("serve", "state", &[]);
+    for (method, path) in [
+        ("GET", "/v1/items"),
+        ("POST", "/v1/items"),
+        ("GET", "/v1/pipeline"),
+        ("GET", "/v1/events"),
+        ("GET", "/v1/blobs/any"),
+        ("POST", "/v1/claim"),
+    ] {
+        let url = format!("http://{}{path}", queue.at);
+        let (status, body) = testing::users::curl(testing::users::OTHER_USER, method, &url);
+        assert_eq!(status, 403, "{method} {path}: {body}");
+        assert!(body.contains("--token-file"), "{body}");
+    }
+    assert_eq!(http::get(queue.at, "/v1/items").unwrap().status, 200);
+}
+
+#[test]
 fn a_token_that_has_left_the_file_is_refused_at_once() {
     let queue = Served::new("stages: {copy: {run: [cat]}}");
     queue.dir.write("tokens", "admin old\n");

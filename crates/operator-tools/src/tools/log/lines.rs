@@ -17,6 +17,7 @@ use clap::Args;
 use http_server::LongPollGuard;
 use http_server::listener::{Busy, Slot};
 use http_server::problem::Problem;
+use http_server::security::Stranger;
 use hyper::body::{Bytes, Frame};
 use serde::Deserialize;
 use serde_json::Value;
@@ -61,8 +62,13 @@ pub(super) async fn logs(
     State(tasks): State<TaskTracker>,
     Extension(slot): Extension<Slot>,
     Query(query): Query<LogsQuery>,
+    stranger: Option<Extension<Stranger>>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
+    // The log has the output of programs, hooks and commands.
+    if let Some(stranger) = stranger {
+        return Err(stranger.refusal("--read-token-file"));
+    }
     let filter = query.filter.as_deref().map(targets).transpose();
     let filter = filter.map_err(|error| Problem::bad_request(format!("filter: {error}")))?;
     let follow = match query.follow.as_deref() {
