@@ -7,7 +7,7 @@
 //! layer that has its own filter is known to panic. Standard output stays free for data.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -24,10 +24,12 @@ use tracing_subscriber::{Registry, fmt, reload};
 
 use output::Output;
 use ring::{Ring, RingSink};
+pub use stderr::{move_stderr, print_line};
 
 mod output;
 mod redact;
 pub mod ring;
+mod stderr;
 #[cfg(test)]
 mod tests;
 
@@ -317,9 +319,7 @@ pub fn log_fatal_error(image: &str, error: &anyhow::Error) {
             "exiting because of an error"
         );
     } else {
-        let line = redact_text(&format!("{image}: {error:#}\n"));
-        // If standard error is closed, there is no other place to report the error.
-        let _ = io::stderr().write_all(line.as_bytes());
+        print_line(&redact_text(&format!("{image}: {error:#}\n")));
     }
 }
 

@@ -44,6 +44,9 @@ pub fn main() -> ExitCode {
     if let Some(config) = config::without_interface() {
         return exit_code(run_plain(config));
     }
+    if let Some(exit_code) = crate::log_file::helper_main() {
+        return exit_code;
+    }
     if let Some(error) = trampoline::main() {
         warn(&error.to_string());
         return error.code.into();

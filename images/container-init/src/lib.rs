@@ -58,8 +58,5 @@ fn error(message: &str) {
 }
 
 fn print_message(message: &str) {
-    use std::io::Write;
-
-    // A closed stream must not stop the program.
-    let _ = std::io::stderr().write_all(format!("container-init: {message}\n").as_bytes());
+    management::logging::print_line(&format!("container-init: {message}\n"));
 }

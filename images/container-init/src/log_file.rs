@@ -1,9 +1,10 @@
 //! Writes the output of the program to a rotated file, for `--logs-dir`.
 //!
-//! The threads that copy the output put whole lines into a buffer, and one thread writes them. Only that thread touches
-//! the volume, so a volume that hangs costs lines, but does not stop the program.
+//! The threads that copy the output put whole lines into a buffer, and one thread passes them to a [`helper`] process.
+//! Only the helper touches the volume, so a volume that hangs costs lines, but stops neither the program nor a hook.
 
 mod files;
+mod helper;
 mod line_buffer;
 mod writer;
 
@@ -16,15 +17,19 @@ use management::facts::{Facts, Level, Loss};
 use management::{LoggedReasons, NamedMutex, blocking};
 use parking_lot::Condvar;
 
+use helper::Helper;
+pub(crate) use helper::{helper_main, is_helper};
 pub(crate) use line_buffer::LineBuffer;
 use line_buffer::count_lines;
-use writer::Writer;
+use writer::{Report, Writer};
 
 /// Maximum number of bytes that wait for the volume. As many again can be on their way to it.
 const WAITING_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Further room for the lines of this process.
+const OWN_BYTES_MAX: usize = 64 * 1024;
 /// A burst of output waits for a write until that has taken this long. After a slower one, nothing waits.
 const WRITE_TIME_MAX: Duration = Duration::from_millis(500);
-/// While no file can be opened, the writer tries again this often, even without new lines.
+/// While no file can be opened, or the files of a burst are left, the writer runs this often even without new lines.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const REMEDY: &str = "make the volume of --logs-dir writable for this user, or free or enlarge it; writing then resumes";
 const LOST: Loss = Loss::trouble("log file", "lines were not written to --logs-dir", REMEDY);
@@ -48,7 +53,9 @@ struct State {
     /// Why lines were last lost.
     last_error: String,
     /// The file that is being written, or why there is none. `None` before the first attempt.
-    file: Option<Result<PathBuf, String>>,
+    file: Option<Result<String, String>>,
+    /// Whether no further lines are expected.
+    is_closed: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -58,6 +65,8 @@ enum Activity {
     Writing {
         since: Instant,
     },
+    /// The log is closed.
+    Finished,
 }
 
 impl LogFile {
@@ -73,12 +82,15 @@ impl LogFile {
     /// Starts the thread that opens and writes the file.
     pub(crate) fn start(self: &Arc<Self>) -> io::Result<()> {
         let log_file = Arc::clone(self);
-        blocking::spawn_thread("log-file", move || log_file.write_forever()).map(drop)
+        let helper = Helper::start(&self.dir);
+        blocking::spawn_thread("log-file", move || log_file.write_until_closed(helper)).map(drop)
     }
 
     /// Notes that the output of the program does not reach this file at all.
     pub(crate) fn note_unused(&self, error: &io::Error) {
-        self.state.lock().file = Some(Err(format!("{error}; then restart the container")));
+        let mut state = self.state.lock();
+        state.file = Some(Err(format!("{error}; then restart the container")));
+        state.writer = Activity::Finished;
     }
 
     /// Adds whole lines, or counts them as lost.
@@ -87,6 +99,7 @@ impl LogFile {
         while state.waiting.len() + lines.len() > WAITING_BYTES_MAX {
             let deadline = match state.writer {
                 Activity::Idle => Instant::now() + WRITE_TIME_MAX,
+                Activity::Finished => Instant::now(),
                 Activity::Writing { since } => since + WRITE_TIME_MAX,
             };
             if state.is_slow || self.has_room.wait_until(&mut state, deadline).timed_out() {
@@ -102,10 +115,26 @@ impl LogFile {
         state.waiting.extend_from_slice(lines);
     }
 
-    /// Whether lines are still on their way.
+    /// Adds a line of this process without waiting. The program cannot use up the room for such lines.
+    pub(crate) fn push_own(&self, line: &[u8]) {
+        let mut state = self.state.lock();
+        if state.waiting.len() + line.len() > WAITING_BYTES_MAX + OWN_BYTES_MAX {
+            state.lost_lines += count_lines(line);
+            return;
+        }
+        state.waiting.extend_from_slice(line);
+        self.has_lines.notify_one();
+    }
+
+    /// Closes the log once the waiting lines are written.
+    pub(crate) fn close(&self) {
+        self.state.lock().is_closed = true;
+        self.has_lines.notify_one();
+    }
+
+    /// Whether the log is still open.
     pub(crate) fn is_busy(&self) -> bool {
-        let state = self.state.lock();
-        !state.waiting.is_empty() || matches!(state.writer, Activity::Writing { .. })
+        !matches!(self.state.lock().writer, Activity::Finished)
     }
 
     pub(crate) fn lost_lines(&self) -> u64 {
@@ -121,36 +150,43 @@ impl LogFile {
                 facts.report(Level::Trouble, "logs-dir", &cause, remedy);
             }
             (Some(Err(error)), _) => facts.report(Level::Trouble, "logs-dir", error, REMEDY),
-            (Some(Ok(path)), _) => facts.note("logs-dir", &path.display().to_string()),
+            (Some(Ok(path)), _) => facts.note("logs-dir", path),
             (None, _) => {}
         }
         facts.count_with_error(LOST, state.lost_lines, &state.last_error);
     }
 
-    fn write_forever(&self) {
-        let mut writer = Writer::new(&self.dir);
+    fn write_until_closed(&self, mut helper: Option<Helper>) {
+        let mut own_writer = Writer::new(&self.dir);
         let mut batch = Vec::new();
         let mut logged_reasons = LoggedReasons::default();
         let mut reported_losses = 0;
-        loop {
-            self.take_batch(&mut batch);
+        let mut has_chores = true;
+        while self.take_batch(&mut batch, has_chores) {
             let started = Instant::now();
-            let result = writer.write(&batch);
+            let report = helper.as_mut().and_then(|it| it.write(&batch).ok());
+            let Report {
+                file,
+                lost_lines,
+                has_files_of_burst,
+            } = report.unwrap_or_else(|| {
+                // The helper is missing, or was killed.
+                helper = None;
+                own_writer.write(&batch)
+            });
+            has_chores = has_files_of_burst || file.is_err();
 
             let mut state = self.state.lock();
             state.is_slow = started.elapsed() > WRITE_TIME_MAX;
-            state.file = Some(match result {
-                Ok(path) => Ok(path),
-                Err(failure) => {
-                    state.lost_lines += failure.lost_lines;
-                    state.last_error = failure.error.to_string();
-                    Err(state.last_error.clone())
-                }
-            });
-            let has_failed =
-                state.lost_lines > reported_losses || matches!(state.file, Some(Err(_)));
+            state.lost_lines += lost_lines;
+            if let Err(error) = &file {
+                state.last_error.clone_from(error);
+            }
+            let has_failed = state.lost_lines > reported_losses || file.is_err();
             let reason = has_failed.then(|| state.last_error.clone());
             reported_losses = state.lost_lines;
+            state.file = Some(file);
+            state.writer = Activity::Idle;
             drop(state);
 
             if let Some(reason) = reason
@@ -160,30 +196,28 @@ impl LogFile {
                     "the program's output is not written to --logs-dir: {reason}; retrying"
                 ));
             }
-            self.state.lock().writer = Activity::Idle;
         }
+        drop((helper, own_writer));
+        self.state.lock().writer = Activity::Finished;
     }
 
-    /// Waits for lines, and exchanges them for the memory of the previous batch. The batch stays empty if only the file
-    /// must be opened.
-    fn take_batch(&self, batch: &mut Vec<u8>) {
+    /// Waits for lines, and exchanges them for the memory of the previous batch. With `has_chores`, the batch may stay
+    /// empty. Returns false if the log is to be closed.
+    fn take_batch(&self, batch: &mut Vec<u8>, has_chores: bool) -> bool {
         batch.clear();
         let mut state = self.state.lock();
-        let is_empty = |state: &mut State| state.waiting.is_empty();
-        match state.file {
-            Some(Ok(_)) => self.has_lines.wait_while(&mut state, is_empty),
-            // Starting the program closes a copy of each open file, which waits for a FUSE or NFS volume that hangs.
-            // So the first attempt waits too.
-            None | Some(Err(_)) => drop(self.has_lines.wait_while_for(
-                &mut state,
-                is_empty,
-                RETRY_PAUSE,
-            )),
+        let is_idle = |state: &mut State| state.waiting.is_empty() && !state.is_closed;
+        if has_chores {
+            self.has_lines
+                .wait_while_for(&mut state, is_idle, RETRY_PAUSE);
+        } else {
+            self.has_lines.wait_while(&mut state, is_idle);
         }
         std::mem::swap(batch, &mut state.waiting);
         state.writer = Activity::Writing {
             since: Instant::now(),
         };
         self.has_room.notify_all();
+        !(batch.is_empty() && state.is_closed)
     }
 }

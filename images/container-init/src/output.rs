@@ -6,6 +6,7 @@
 //! the output of the container.
 
 mod pseudo_terminal;
+mod redirect;
 mod streams;
 
 use std::collections::VecDeque;
@@ -22,6 +23,7 @@ use parking_lot::Condvar;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::log_file::{LineBuffer, LogFile};
+pub(crate) use redirect::Redirect;
 use streams::{DestinationKind, Route};
 pub(crate) use streams::{Streams, TerminalInput};
 

@@ -141,7 +141,8 @@ impl Program {
     }
 }
 
-/// Whether a process is the helper with which the management interface reads stacks.
+/// Whether a process is the helper that writes `--logs-dir`, or one with which the management interface reads stacks.
 fn is_helper(pid: Pid) -> bool {
-    process_tree::command_line(pid) == ["/proc/self/exe", HELPER_ARGUMENT]
+    crate::log_file::is_helper(pid)
+        || process_tree::command_line(pid) == ["/proc/self/exe", HELPER_ARGUMENT]
 }

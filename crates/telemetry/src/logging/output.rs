@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -16,6 +16,7 @@ use parking_lot::{Condvar, Mutex};
 use rustix::fs::OFlags;
 
 use super::ring::{Next, Ring};
+use super::stderr;
 
 /// The destination of the log: standard error, or a file that can be opened again after a rotation.
 #[derive(Debug)]
@@ -44,8 +45,12 @@ impl Output {
     pub(super) fn start(ring: Arc<Ring>) -> io::Result<Arc<Self>> {
         // The thread uses a copy of the descriptor. `io::stderr()` has a lock, so a blocked write would also block
         // other threads that use it.
-        let stderr = match io::stderr().as_fd().try_clone_to_owned() {
-            Ok(stderr) => File::from(stderr),
+        let copy = match stderr::moved() {
+            Some(moved) => moved.try_clone(),
+            None => io::stderr().as_fd().try_clone_to_owned().map(File::from),
+        };
+        let stderr = match copy {
+            Ok(stderr) => stderr,
             // Standard error was closed before the process started.
             Err(_) => OpenOptions::new().write(true).open("/dev/null")?,
         };
@@ -76,7 +81,7 @@ impl Output {
                     line.clear();
                     line.extend_from_slice(text.as_bytes());
                     line.push(b'\n');
-                    lost = u64::from(file.write_all(&line).is_err());
+                    lost = u64::from(stderr::write_line(&file, &line).is_err());
                 }
                 Next::Dropped(count) => lost = count,
                 Next::Idle => self.ring.wait(&cursor),

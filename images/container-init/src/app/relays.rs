@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use management::Handle;
+use management::{Handle, logging};
 
 use crate::config::{Args, Logs};
 use crate::forward::Forwarder;
 use crate::limits::{DESCRIPTORS_OF_START, Reserve};
 use crate::log_file::LogFile;
-use crate::output::{Copies, Streams, Tee, TerminalInput};
+use crate::output::{Copies, Redirect, Streams, Tee, TerminalInput};
 use crate::supervisor::Supervisor;
 use crate::warn;
 
@@ -27,6 +27,7 @@ pub(super) struct Relays {
     pub(super) tee: Option<Arc<Tee>>,
     pub(super) log_file: Option<Arc<LogFile>>,
     pub(super) forwarder: Option<Forwarder>,
+    redirect: Option<Redirect>,
 }
 
 impl Relays {
@@ -52,7 +53,8 @@ impl Relays {
             "--logs-dir"
         };
         match start_tee(supervisor, copies) {
-            Ok((tee, streams)) => {
+            Ok((tee, streams, redirect)) => {
+                relays.redirect = redirect;
                 supervisor.set_streams(streams);
                 relays.tee = Some(tee);
             }
@@ -85,7 +87,8 @@ impl Relays {
     }
 
     /// Waits until the last output and the last datagrams of the program are passed on.
-    pub(super) fn finish(&self, supervisor: &mut Supervisor) {
+    pub(super) fn finish(mut self, supervisor: &mut Supervisor) {
+        self.redirect = None;
         if let Some(tee) = &self.tee {
             let start = Instant::now();
             let is_copying =
@@ -95,6 +98,8 @@ impl Relays {
             }
         }
         if let Some(log_file) = &self.log_file {
+            logging::flush();
+            log_file.close();
             wait_at_most(LAST_OUTPUT_TIME, supervisor, || log_file.is_busy());
             if log_file.is_busy() {
                 warn(
@@ -116,7 +121,10 @@ impl Relays {
     }
 }
 
-fn start_tee(supervisor: &Supervisor, copies: Copies) -> io::Result<(Arc<Tee>, Streams)> {
+fn start_tee(
+    supervisor: &Supervisor,
+    copies: Copies,
+) -> io::Result<(Arc<Tee>, Streams, Option<Redirect>)> {
     let _reserved_for_program = Reserve::new(1, DESCRIPTORS_OF_START);
     let input = if supervisor.may_relay_terminal() {
         TerminalInput::Relayed
@@ -124,11 +132,13 @@ fn start_tee(supervisor: &Supervisor, copies: Copies) -> io::Result<(Arc<Tee>, S
         TerminalInput::Inherited
     };
     let log_file = copies.log_file.clone();
-    let started = Tee::start(input, copies)?;
-    if let Some(log_file) = log_file {
-        log_file.start()?;
-    }
-    Ok(started)
+    let (tee, streams) = Tee::start(input, copies)?;
+    let Some(log_file) = log_file else {
+        return Ok((tee, streams, None));
+    };
+    log_file.start()?;
+    let redirect = Redirect::to(&streams, log_file)?;
+    Ok((tee, streams, Some(redirect)))
 }
 
 fn wait_at_most(time: Duration, supervisor: &mut Supervisor, is_busy: impl Fn() -> bool) {

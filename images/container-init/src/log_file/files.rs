@@ -7,13 +7,22 @@ use std::fs::{self, File, OpenOptions, Permissions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use management::settings::for_tests;
 use rustix::fs::OFlags;
 
 const FILE_BYTES_MAX: u64 = 10_000_000;
-/// Number of rotated files per log. They hold the lines of a burst, or of a time in which log-sidecar is down.
-const ROTATED_MAX: usize = 4;
+/// Number of rotated files that stay for each log. They hold the lines of a time in which log-sidecar is down.
+const ROTATED_KEPT: usize = 4;
+/// Maximum number of rotated files during a burst, which can fill files faster than log-sidecar finds them.
+const ROTATED_MAX: usize = 30;
+/// How long the further files of a burst stay. Without events, log-sidecar searches for files every 10 seconds.
+const BURST_AGE_MAX: Duration = Duration::from_secs(30);
+/// The further files of a burst leave this much of the volume free.
+const FREE_BYTES_MIN: u64 = 2 * FILE_BYTES_MAX;
+/// log-sidecar recognises compressed files and UTF-16 by fewer bytes than these.
+const SIGNATURE_BYTES: usize = 16;
 /// log-sidecar runs as another user.
 const FILE_MODE: u32 = 0o644;
 const DIR_MODE: u32 = 0o755;
@@ -24,6 +33,8 @@ pub(super) struct Log {
     pub(super) file: File,
     lock_path: PathBuf,
     lock: File,
+    /// Whether there may be more rotated files than [`ROTATED_KEPT`].
+    has_files_of_burst: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +86,11 @@ impl Log {
             file: file.map_err(FileError::at(path))?,
             lock_path: lock_path.to_owned(),
             lock,
+            has_files_of_burst: true,
         };
+        if !log.begins_like_text() {
+            log.rotate()?;
+        }
         log.make_room()?;
         Ok(Some(log))
     }
@@ -94,8 +109,51 @@ impl Log {
         if metadata.len() < bytes_max {
             return Ok(bytes_max - metadata.len());
         }
-        self.file = rotate(&self.path).map_err(FileError::at(&self.path))?;
+        self.rotate()?;
         Ok(bytes_max)
+    }
+
+    fn rotate(&mut self) -> Result<(), FileError> {
+        self.file = rotate(&self.path).map_err(FileError::at(&self.path))?;
+        self.has_files_of_burst = true;
+        self.clean_up();
+        Ok(())
+    }
+
+    /// Deletes the rotated files that are no longer needed. Returns whether files of a burst are left.
+    pub(super) fn clean_up(&mut self) -> bool {
+        if !self.has_files_of_burst {
+            return false;
+        }
+        for number in (ROTATED_KEPT + 1..=ROTATED_MAX).rev() {
+            let path = numbered(&self.path, number);
+            let Ok(modified) = path.metadata().and_then(|it| it.modified()) else {
+                continue;
+            };
+            let is_old = modified.elapsed().is_ok_and(|age| age > BURST_AGE_MAX);
+            if !is_old && self.has_free_space() {
+                return true;
+            }
+            // The next rotation tries again.
+            let _ = fs::remove_file(path);
+        }
+        self.has_files_of_burst = false;
+        false
+    }
+
+    fn has_free_space(&self) -> bool {
+        let volume = rustix::fs::fstatvfs(&self.file);
+        volume.is_ok_and(|it| it.f_bavail.saturating_mul(it.f_frsize) >= FREE_BYTES_MIN)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.file.metadata().is_ok_and(|it| it.len() == 0)
+    }
+
+    fn begins_like_text(&self) -> bool {
+        let mut first_bytes = [0; SIGNATURE_BYTES];
+        let length = self.file.read_at(&mut first_bytes, 0).unwrap_or(0);
+        begins_like_text(&first_bytes[..length])
     }
 
     /// Whether the last line has no end, as after a kill during a write.
@@ -118,6 +176,17 @@ impl FileError {
     fn is_about_another_users_file(&self) -> bool {
         self.error.kind() == ErrorKind::PermissionDenied && self.path.symlink_metadata().is_ok()
     }
+}
+
+/// Whether a file may begin with these bytes. A file that begins with binary output, such as a compressed backup, would
+/// be read as a whole in that format, and the lines after that output would be lost.
+pub(super) fn begins_like_text(bytes: &[u8]) -> bool {
+    let first_line = bytes.split(|byte| *byte == b'\n').next().unwrap_or(bytes);
+    let start = &first_line[..first_line.len().min(SIGNATURE_BYTES)];
+    let is_binary = |byte: &u8| byte.is_ascii_control() && !b"\t\r\x1b".contains(byte);
+    // The last character may be cut.
+    let is_utf8 = str::from_utf8(start).map_or_else(|error| error.error_len().is_none(), |_| true);
+    is_utf8 && !start.iter().any(is_binary)
 }
 
 /// Counts like the columns of a spreadsheet: a to z, then aa.
@@ -178,15 +247,18 @@ fn open_or_create(path: &Path) -> io::Result<File> {
 /// Renames the log to `.1`, and creates a new one. Files move only up to the first free number, so that repeating a
 /// failed rotation deletes nothing more.
 fn rotate(path: &Path) -> io::Result<File> {
-    let numbered = |number: usize| match number {
-        0 => path.to_owned(),
-        _ => path.with_added_extension(number.to_string()),
-    };
-    let free = (1..ROTATED_MAX).find(|number| !numbered(*number).exists());
+    let free = (1..ROTATED_MAX).find(|number| !numbered(path, *number).exists());
     for number in (0..free.unwrap_or(ROTATED_MAX)).rev() {
-        fs::rename(numbered(number), numbered(number + 1))?;
+        fs::rename(numbered(path, number), numbered(path, number + 1))?;
     }
     open_or_create(path)
+}
+
+fn numbered(path: &Path, number: usize) -> PathBuf {
+    match number {
+        0 => path.to_owned(),
+        _ => path.with_added_extension(number.to_string()),
+    }
 }
 
 fn is_at(file: &File, path: &Path) -> bool {

@@ -4,8 +4,9 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use memchr::memchr;
+use serde::{Deserialize, Serialize};
 
-use super::files::{FileError, Log};
+use super::files::{FileError, Log, begins_like_text};
 use super::line_buffer::count_lines;
 
 pub(super) struct Writer {
@@ -15,9 +16,14 @@ pub(super) struct Writer {
     rest_of_line: Vec<u8>,
 }
 
-pub(super) struct WriteFailure {
-    pub(super) error: FileError,
+/// The result of a write.
+#[derive(Deserialize, Serialize)]
+pub(super) struct Report {
+    /// The path of the log, or why it cannot be written.
+    pub(super) file: Result<String, String>,
     pub(super) lost_lines: u64,
+    /// Whether a later write must delete rotated files, even if there are no new lines.
+    pub(super) has_files_of_burst: bool,
 }
 
 impl Writer {
@@ -29,15 +35,19 @@ impl Writer {
         }
     }
 
-    /// Appends whole lines, and returns the path of the log.
-    pub(super) fn write(&mut self, mut lines: &[u8]) -> Result<PathBuf, WriteFailure> {
+    /// Appends whole lines.
+    pub(super) fn write(&mut self, mut lines: &[u8]) -> Report {
         if self.log.take_if(|log| !log.is_in_place()).is_some() {
             self.rest_of_line.clear();
         }
-        self.append(&mut lines).map_err(|error| WriteFailure {
-            error,
+        let result = self.append(&mut lines);
+        Report {
+            file: result
+                .map(|path| path.display().to_string())
+                .map_err(|error| error.to_string()),
             lost_lines: count_lines(lines),
-        })
+            has_files_of_burst: self.log.as_mut().is_some_and(Log::clean_up),
+        }
     }
 
     /// Leaves the lines that were not written in `lines`.
@@ -64,6 +74,11 @@ impl Writer {
             };
             if lines.is_empty() {
                 return Ok(log.path.clone());
+            }
+
+            if log.is_empty() && !begins_like_text(lines) {
+                self.rest_of_line = b"\n".to_vec();
+                continue;
             }
 
             let part = &lines[..end_of_line(lines, usize::try_from(room).unwrap_or(usize::MAX))];

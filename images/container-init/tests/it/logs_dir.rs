@@ -1,10 +1,13 @@
 //! Tests `--logs-dir`. The reference is what the program has printed.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::time::{Duration, SystemTime};
 
 use tempfile::{TempDir, tempdir};
 use testing::wait::{until, until_some};
@@ -77,24 +80,64 @@ fn long_lines_of_both_streams_stay_whole_in_the_file_and_in_the_output() {
     assert_eq!(log.lines().count(), 400);
 }
 
-#[test]
-fn a_burst_is_rotated_at_line_ends_and_only_the_oldest_files_are_deleted() {
-    let dir = tempdir().unwrap();
-    let mut burst = command(dir.path(), "seq -f %099.0f 700000");
-    burst.stdout(File::create("/dev/null").unwrap());
-    run(burst);
+/// The numbers in all files of a log, from the oldest file to the newest.
+fn numbers_in_files(dir: &Path) -> Vec<u32> {
+    let mut files = names(dir);
+    files.sort_by_key(|name| Reverse(name.rsplit('.').next().unwrap().parse().unwrap_or(0)));
+    let mut numbers = Vec::new();
+    for name in files {
+        let text = read(dir, &name);
+        assert!(text.len() <= 10_000_000);
+        numbers.extend(text.lines().map(|line| line.parse::<u32>().unwrap()));
+    }
+    numbers
+}
 
-    let mut files = names(dir.path());
-    assert_eq!(files.len(), 5, "{files:?}");
-    files.reverse();
-    let texts: Vec<String> = files.iter().map(|name| read(dir.path(), name)).collect();
-    assert!(texts.iter().all(|text| text.len() <= 10_000_000));
-    let lines = texts.iter().flat_map(|text| text.lines());
-    assert!(
-        lines
-            .map(|line| line.parse::<u32>().unwrap())
-            .eq(300_001..=700_000)
-    );
+#[test]
+fn the_files_of_a_burst_stay_for_a_while_and_are_bounded() {
+    let dir = tempdir().unwrap();
+    let dir = dir.path();
+    let burst = |script| {
+        let mut burst = command(dir, script);
+        burst.stdout(File::create("/dev/null").unwrap());
+        run(burst);
+    };
+    burst("seq -f %099.0f 2000000");
+    assert!(numbers_in_files(dir).into_iter().eq(1..=2_000_000));
+    burst("seq -f %099.0f 2000001 3500000");
+    assert!(numbers_in_files(dir).into_iter().eq(500_001..=3_500_000));
+
+    for name in names(dir) {
+        let file = File::open(dir.join(name)).unwrap();
+        let earlier = SystemTime::now() - Duration::from_mins(1);
+        file.set_modified(earlier).unwrap();
+    }
+    burst("seq 3500001 3500001");
+    assert!(numbers_in_files(dir).into_iter().eq(3_100_001..=3_500_001));
+}
+
+#[test]
+fn the_file_gets_what_the_log_of_the_container_gets() {
+    let dir = tempdir().unwrap();
+    let script = "echo a; echo b > /proc/$PPID/fd/1; echo c > /proc/$PPID/fd/2; sleep 600 & exit 0";
+    let output = run(command(dir.path(), script));
+
+    let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(printed.starts_with("a\nb\n") && printed.contains("container-init: "));
+    let log = read(dir.path(), "output-a.log");
+    let [printed, log] = [&printed, &log].map(|text| text.lines().collect::<BTreeSet<_>>());
+    assert_eq!(log, printed);
+}
+
+#[test]
+fn no_file_begins_like_a_compressed_one() {
+    let dir = tempdir().unwrap();
+    fs::write(dir.path().join("output-a.log"), b"\x1f\x8b\x08").unwrap();
+    run(command(dir.path(), "seq 1000 | gzip"));
+    run(command(dir.path(), "echo request"));
+
+    let log = fs::read(dir.path().join("output-a.log")).unwrap();
+    assert!(log.starts_with(b"\n\x1f\x8b") && log.ends_with(b"\nrequest\n"));
 }
 
 #[test]
@@ -156,7 +199,14 @@ fn an_unwritable_volume_is_trouble_and_writing_resumes() {
     fs::write(&volume, "no directory").unwrap();
     let mut wrapped = Wrapped::start(
         dir.path(),
-        &["--logs-dir=volume/logs", "--", "sh", "-c", COUNTER],
+        &[
+            "--logs-dir=volume/logs",
+            "--log=off",
+            "--",
+            "sh",
+            "-c",
+            COUNTER,
+        ],
     );
     let status = |wrapped: &Wrapped| {
         String::from_utf8(wrapped.ctl_command("status").output().unwrap().stdout).unwrap()
@@ -196,7 +246,7 @@ fn on_a_full_volume_each_line_is_whole_or_counted() {
         command.current_dir(dir.path());
         Some(Child::start(command))
     };
-    let args = ["--logs-dir=logs", "--", "sh", "-c", COUNTER];
+    let args = ["--logs-dir=logs", "--log=off", "--", "sh", "-c", COUNTER];
     let mut wrapped = Wrapped::start_by(dir.path(), &args, start).unwrap();
     let logs = PathBuf::from(format!("/proc/{}/cwd/logs", wrapped.child.pid()));
 
@@ -214,7 +264,7 @@ fn on_a_full_volume_each_line_is_whole_or_counted() {
 }
 
 #[test]
-fn a_volume_that_hangs_does_not_stop_the_program() {
+fn a_volume_that_hangs_stops_neither_the_program_nor_a_hook() {
     needs::namespaces(&["--mount"]);
     let dir = tempdir().unwrap();
     let mount = r#"mkdir disk logs && { bindfs -f disk logs & echo $! > bindfs; } &&
@@ -227,7 +277,8 @@ fn a_volume_that_hangs_does_not_stop_the_program() {
         Some(Child::start(command))
     };
     let script = "read line; seq -f %099.0f 100000; touch printed; read line; echo last; read line";
-    let args = ["--logs-dir=logs", "--", "sh", "-c", script];
+    let flags = ["--logs-dir=logs", "--log=off", "--drain=exec:touch drained"];
+    let args = [&flags[..], &["--", "sh", "-c", script]].concat();
     let mut wrapped = Wrapped::start_by(dir.path(), &args, start).unwrap();
     let disk = dir.path().join("disk");
     until("the log is open", || disk.join("output-a.log").exists());
@@ -238,7 +289,10 @@ fn a_volume_that_hangs_does_not_stop_the_program() {
     until("the program has printed 10 MB", || {
         dir.path().join("printed").exists()
     });
+    let drain = wrapped.ctl_command("drain").output().unwrap();
+    let is_drained = dir.path().join("drained").exists();
     nix::sys::signal::kill(bindfs, Signal::SIGCONT).unwrap();
+    assert!(is_drained, "{drain:?}");
 
     let lost = until_some("each line is written or counted", || {
         let lost = wrapped.metric(LOST)?;
