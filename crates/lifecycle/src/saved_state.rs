@@ -50,6 +50,12 @@ pub trait SavedState: Send + Sync {
         true
     }
 
+    /// Called if `file` could not be restored at the start. Returns whether the file is set aside, so that the image
+    /// can work without it. An image that keeps the file must refuse all saves.
+    fn starts_without(&self, _file: &Path, _error: &anyhow::Error) -> bool {
+        true
+    }
+
     /// Called before each save that is not a download. `file` is the file in `--save-dir` that the save replaces.
     ///
     /// # Errors
@@ -322,7 +328,6 @@ impl StateStore {
         Ok(thread.await?)
     }
 
-    /// A file that cannot be used does not keep the image from starting.
     fn restore_at_start(&self, path: &Path, state: &dyn SavedState) {
         let file = path.display().to_string();
         let dir = path.parent().unwrap_or(path);
@@ -362,6 +367,7 @@ impl StateStore {
                 let error = format!("{error:#}");
                 tracing::warn!(target: "management", file, error, "the state is not restored; its file stays for the next start");
             }
+            Err(error) if is_wanted && !state.starts_without(path, &error) => {}
             Err(error) => {
                 let error = format!("{error:#}");
                 // The next save would overwrite the file, which an operator or a newer version may still be able to

@@ -40,8 +40,6 @@ pub(super) struct Interface {
     context: Arc<Context>,
     work: Arc<Work>,
     state: Option<Arc<State>>,
-    /// The state, if a command restores it before the program starts.
-    restored_first: Option<Arc<State>>,
 }
 
 /// Reports the events of the supervisor to the management interface.
@@ -154,14 +152,13 @@ impl Interface {
             status,
             stop_requests,
             state: state.clone(),
-            restored_first: restored_first.clone(),
+            restored_first,
             marks: Cell::default(),
         }));
         Ok(Self {
             context,
             work,
             state,
-            restored_first,
         })
     }
 
@@ -169,8 +166,10 @@ impl Interface {
         &self.context.handle
     }
 
-    pub(super) fn state_to_restore_first(&self) -> Option<Arc<State>> {
-        self.restored_first.clone()
+    /// The state, unless another process starts the program.
+    pub(super) fn state_of_child(&self) -> Option<Arc<State>> {
+        let is_child = !self.context.program.is_external();
+        self.state.clone().filter(|_| is_child)
     }
 
     /// Saves the state after the program has exited with `exit_code`. Returns the exit code of this process.
@@ -383,8 +382,9 @@ impl Observer for InterfaceObserver {
         };
         let events = self.context.events.clone();
         self.context.handle.runtime().spawn_blocking(move || {
-            state.restore_at_start();
-            events.send(Event::Start);
+            if state.restore_at_start() {
+                events.send(Event::Start);
+            }
         });
         true
     }

@@ -18,8 +18,10 @@ pub(super) const THREAD: &str = "prepare";
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Whether the program must wait.
-pub(super) fn is_needed(args: &Args) -> bool {
-    !args.wait_for.is_empty() || args.restores_first()
+pub(super) fn is_needed(loaded: &Loaded<Args>) -> bool {
+    let Loaded { args, shared, .. } = loaded;
+    let locks_save_dir = shared.save_dir.is_some() && args.saves();
+    !args.wait_for.is_empty() || args.restores_first() || locks_save_dir
 }
 
 /// The time between two tries of `--wait-for`. A long time that is meant for the health checks must not delay the
@@ -40,7 +42,7 @@ pub(super) fn start(
     state: Option<Arc<State>>,
     handle: Option<Handle>,
 ) -> io::Result<()> {
-    if !is_needed(&loaded.args) {
+    if !is_needed(loaded) {
         supervisor.start();
         return Ok(());
     }
@@ -62,10 +64,9 @@ pub(super) fn start(
             runtime.shutdown_background();
         }
         match result {
-            Ok(()) => {
-                state.iter().for_each(State::restore_at_start);
-                events.send(Event::Start);
-            }
+            Ok(()) if state.is_none_or(|state| state.prepare_start()) => events.send(Event::Start),
+            // The restore has reported its failure, or a shutdown has begun.
+            Ok(()) => {}
             Err(error) => events.send(Event::Fail(error.to_string())),
         }
     })?;

@@ -54,9 +54,7 @@ pub(super) fn interface_and_program(
         }
         Err(error) => return Err(error.into()),
     };
-    let state = interface
-        .as_ref()
-        .and_then(Interface::state_to_restore_first);
+    let state = interface.as_ref().and_then(Interface::state_of_child);
     let handle = interface.as_ref().map(Interface::handle).cloned();
     prepare::start(&loaded, supervisor, state, handle)?;
     Ok(interface)
@@ -79,7 +77,7 @@ fn is_interface_first(loaded: &Loaded<Args>) -> bool {
         || shared.admin_socket.is_some()
         || has_hooks
         || is_sidecar
-        || prepare::is_needed(args)
+        || prepare::is_needed(loaded)
         || limits::processes_max() < LOW_PROCESS_LIMIT
 }
 

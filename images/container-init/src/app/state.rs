@@ -10,6 +10,7 @@
 
 mod failure;
 mod kept;
+mod lock;
 mod progress;
 mod refusal;
 mod restoring;
@@ -17,9 +18,10 @@ mod saving;
 mod slow_start;
 mod spool;
 
+use std::fs::File;
 use std::io::{Read, Write};
 use std::path::Path;
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Once, OnceLock};
 
 use anyhow::Result;
 use management::facts::{Facts, Level};
@@ -43,6 +45,8 @@ pub(super) struct State {
     failure_loaded: Once,
     /// The restores that have failed since the last successful one.
     refusals: Mutex<Refusals>,
+    /// The lock on `--save-dir`, which is held until this process exits; `None` if it cannot be locked.
+    lock: OnceLock<Option<File>>,
 }
 
 impl State {
@@ -58,6 +62,7 @@ impl State {
             failure: SaveFailure::new(shared.save_dir.as_deref()),
             failure_loaded: Once::new(),
             refusals: Mutex::default(),
+            lock: OnceLock::new(),
         }))
     }
 
@@ -127,6 +132,11 @@ impl SavedState for State {
 
     fn is_restored_at_start(&self) -> bool {
         self.progress.lock().origin == Origin::Restore
+    }
+
+    fn starts_without(&self, file: &Path, error: &anyhow::Error) -> bool {
+        self.refuse_start(file, error);
+        false
     }
 
     fn saves_by_itself(&self) -> bool {

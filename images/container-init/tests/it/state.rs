@@ -14,41 +14,46 @@ use testing::{Child, child, wait};
 use crate::wrapped::{Wrapped, read};
 
 /// The file `memory` stands for the memory of the program.
-const SAVE: &str = "--save=exec:cat memory";
-const RESTORE: &str = "--restore=exec:cat > memory";
-const DIR: &str = "--save-dir=state";
-const STATE: &str = "state/container-init.state";
+pub(crate) const SAVE: &str = "--save=exec:cat memory";
+pub(crate) const RESTORE: &str = "--restore=exec:cat > memory";
+pub(crate) const DIR: &str = "--save-dir=state";
+pub(crate) const STATE: &str = "state/container-init.state";
 const FAILURE: &str = "state/container-init.save-failed";
 const FAILURE_METRIC: &str = "container_init_last_save_failed";
-const SLOW_RESTORE: &str = "the program did not accept its saved state within --hook-timeout; still waiting for the \
-                            --restore hook, and nothing is saved until it succeeds";
+const SLOW_RESTORE: &str = "the --restore hook has not succeeded within --hook-timeout; still waiting for it, and \
+                            nothing is saved meanwhile";
 
-fn with_program<'a>(flags: &[&'a str]) -> Vec<&'a str> {
+pub(crate) fn with_program<'a>(flags: &[&'a str]) -> Vec<&'a str> {
     [flags, &["--exit-map=143=0", "--", "sleep", "600"]].concat()
 }
 
 /// Leaves a saved state with 41 orders, and no file `memory`.
-fn save_41_orders(dir: &Path) {
+pub(crate) fn save_41_orders(dir: &Path) {
     fs::write(dir.join("memory"), "41 orders").unwrap();
     let mut wrapped = Wrapped::ready(dir, &with_program(&[DIR, SAVE, RESTORE]));
     assert_eq!(wrapped.stop(), Some(0));
     fs::remove_file(dir.join("memory")).unwrap();
 }
 
+/// The number of files in `--save-dir`, without its lock.
+fn count_states(dir: &Path) -> usize {
+    fs::read_dir(dir.join("state")).unwrap().count() - 1
+}
+
 /// A program for sidecars, whose marks are removed with it.
-struct Program(Child);
+pub(crate) struct Program(Child);
 
 impl Program {
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self(Child::start(child::command("sleep", &["600"])))
     }
 
-    fn sidecar(&self, dir: &Path, flags: &[&str]) -> Wrapped {
+    pub(crate) fn sidecar(&self, dir: &Path, flags: &[&str]) -> Wrapped {
         let pid = self.0.pid().to_string();
         Wrapped::start(dir, &[flags, &["sidecar", "--pid", &pid]].concat())
     }
 
-    fn ready_sidecar(&self, dir: &Path, flags: &[&str]) -> Wrapped {
+    pub(crate) fn ready_sidecar(&self, dir: &Path, flags: &[&str]) -> Wrapped {
         let sidecar = self.sidecar(dir, flags);
         sidecar.until_status("/readyz", 200);
         sidecar
@@ -299,7 +304,7 @@ fn twenty_skipped_restores_neither_lose_the_data_nor_fill_the_disk() {
                 .contains(data)
         );
     }
-    assert_eq!(fs::read_dir(dir.join("state")).unwrap().count(), 4);
+    assert_eq!(count_states(dir), 4);
 }
 
 #[test]
@@ -336,9 +341,8 @@ fn the_status_points_to_a_refused_state_while_its_file_exists() {
     let dir = dir.path();
     save_41_orders(dir);
     fs::write(dir.join("memory"), "no orders").unwrap();
-    for _ in 0..2 {
-        Wrapped::ready(dir, &with_program(&[DIR, SAVE, "--restore=exec:false"])).stop();
-    }
+    fs::write(dir.join(format!("{STATE}.refused.2")), "damaged").unwrap();
+    fs::rename(dir.join(STATE), dir.join(format!("{STATE}.refused"))).unwrap();
 
     let mut wrapped = Wrapped::ready(dir, &with_program(&[DIR, SAVE, RESTORE]));
     wrapped.ctl("state save");
@@ -380,5 +384,5 @@ fn a_restore_after_startup_outlasts_the_hook_timeout() {
     fs::write(dir.join("go"), "").unwrap();
     wrapped.until_status("/readyz", 200);
     assert_eq!(fs::read_to_string(dir.join("memory")).unwrap(), "41 orders");
-    assert_eq!(fs::read_dir(dir.join("state")).unwrap().count(), 1);
+    assert_eq!(count_states(dir), 1);
 }

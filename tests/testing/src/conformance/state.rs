@@ -66,7 +66,7 @@ pub fn state_that_is_saved_and_restored(subject: &Subject) {
 /// After a kill in the middle of a save, the file is whole. A damaged file is named, and the image starts without it.
 ///
 /// # Panics
-/// The image does not start, or does not name the damaged file.
+/// The image does not start, or does not name the damaged file. container-init must refuse to start.
 pub fn state_after_a_kill_and_after_damage(subject: &Subject) {
     let instance = subject.instance();
     for _ in 0..5 {
@@ -97,6 +97,13 @@ pub fn state_after_a_kill_and_after_damage(subject: &Subject) {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&file, &bytes).unwrap();
+    if file.ends_with("container-init.state") {
+        let flag = format!("--save-dir={}", file.parent().unwrap().display());
+        let mut child = Child::start(instance.command_with(&[&flag]));
+        assert_eq!(child.end().code(), Some(125));
+        assert_eq!(std::fs::read(&file).unwrap(), bytes);
+        return;
+    }
     let child = instance.start_saving().unwrap();
     let line = child.logged("the saved state is refused; starting without it");
     assert_eq!(line["file"], file.display().to_string());

@@ -44,8 +44,8 @@ pub(super) enum StartRestore {
     #[default]
     Idle,
     Running,
-    /// The hook has failed because the program has exited or a shutdown has begun.
-    Interrupted,
+    /// The program has not got its state, and the file stays for the next start.
+    Failed,
 }
 
 /// The save that is running.

@@ -1,14 +1,15 @@
 //! Passes the saved state to `--restore`, at a start of the program or for `ctl state restore`.
 
 use std::io::{self, Read};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use management::RestoreInterrupted;
 
 use super::progress::{Holding, Origin, StartRestore};
-use super::refusal::Refusals;
+use super::refusal::{REPAIR, Refusals};
 use super::spool::Spool;
 use super::{State, kept};
 use crate::app::context::Context;
@@ -32,9 +33,21 @@ impl State {
         }
     }
 
+    /// Does what must precede the first start of the program. Returns whether the program may start.
+    pub(in crate::app) fn prepare_start(self: &Arc<Self>) -> bool {
+        if self.context.args.restores_first() {
+            self.restore_at_start()
+        } else {
+            self.wait_for_save_dir()
+        }
+    }
+
     /// Restores the state for a start or a restart of the program, and from then on lets a shutdown save it. Blocks
-    /// until the hook has finished.
-    pub(in crate::app) fn restore_at_start(self: &Arc<Self>) {
+    /// until the hook has finished. Returns whether the program may run.
+    pub(in crate::app) fn restore_at_start(self: &Arc<Self>) -> bool {
+        if !self.wait_for_save_dir() {
+            return false;
+        }
         self.failure_loaded.call_once(|| self.failure.load());
         let marks = self.context.marks();
         let origin = self.find_origin(&marks);
@@ -52,7 +65,7 @@ impl State {
             Origin::Restore => {
                 let has_succeeded = self.restore_without_save_dir();
                 if !has_succeeded {
-                    return;
+                    return false;
                 }
             }
             Origin::Continued => {
@@ -64,31 +77,40 @@ impl State {
             ),
         }
 
-        if self.context.args.saves() && self.restore_stored(origin) == StartRestore::Interrupted {
-            return;
+        if self.context.args.saves() && self.restore_stored(origin) == StartRestore::Failed {
+            return false;
         }
         if origin == Origin::Restore {
             self.set_continued(&marks);
         }
         self.progress.lock().holding = Holding::Has;
+        true
     }
 
     /// Hands the state to the management interface, which restores the file in `--save-dir` if there is one.
     fn restore_stored(self: &Arc<Self>, origin: Origin) -> StartRestore {
-        let earlier_error = self.context.handle.state_error();
         self.progress.lock().start_restore = StartRestore::Running;
         self.context.handle.keep_state(Arc::<Self>::clone(self));
         let outcome = std::mem::take(&mut self.progress.lock().start_restore);
 
-        let error = self.context.handle.state_error();
-        if error != earlier_error {
-            self.refusals.lock().at_start = error;
-        } else if origin == Origin::Restore && self.save_dir().is_some_and(kept::has_only_refused) {
-            self.refusals.lock().at_start.get_or_insert_with(|| {
-                "was refused at an earlier start, and nothing was saved since".to_owned()
-            });
+        if origin == Origin::Restore && self.save_dir().is_some_and(kept::has_only_refused) {
+            self.refusals.lock().has_only_refused = true;
         }
         outcome
+    }
+
+    /// Keeps the program from working without the state in `file`.
+    pub(super) fn refuse_start(&self, file: &Path, error: &anyhow::Error) {
+        self.progress.lock().start_restore = StartRestore::Failed;
+        let reason = format!("cannot restore {}: {error:#}", file.display());
+        if self.context.program.is_external() {
+            tracing::error!(remedy = REPAIR, "{reason}");
+            self.context.handle.explain_not_ready(reason.clone());
+            self.refusals.lock().blocks_start = Some(reason);
+        } else {
+            let failure = Event::Fail(format!("{reason}; {REPAIR}"));
+            self.context.events.send(failure);
+        }
     }
 
     fn find_origin(&self, marks: &Marks) -> Origin {
@@ -107,14 +129,17 @@ impl State {
 
     /// Runs a hook that knows by itself where the state is. Returns whether it has succeeded.
     fn restore_without_save_dir(&self) -> bool {
-        let Err(error) = self.pass_to_hook(0, &mut io::empty()) else {
+        self.progress.lock().start_restore = StartRestore::Running;
+        let result = self.pass_to_hook(0, &mut io::empty());
+        self.progress.lock().start_restore = StartRestore::Idle;
+
+        let Err(error) = result else {
             tracing::info!("the state is restored");
             return true;
         };
         if error.is::<RestoreInterrupted>() {
             tracing::warn!(error = format!("{error:#}"), "the state is not restored");
         } else {
-            // There is no file that could be moved aside, so the next save would overwrite the only copy.
             self.context.events.send(Event::Fail(format!(
                 "the --restore hook failed: {error:#}; exiting, so that no save overwrites the state. If there is \
                  no saved state yet, the hook must succeed"
@@ -138,8 +163,14 @@ impl State {
         let is_starting = self.progress.lock().start_restore == StartRestore::Running;
         let marks = self.context.marks();
         let Err(failure) = self.run_restore_hook(hook, &saved, is_starting) else {
+            let is_unread = bytes > 0 && matches!(hook, Hook::Command(_)) && !saved.was_read()?;
+            ensure!(
+                is_starting || !is_unread,
+                "the --restore command succeeded without reading it, so the program's data is unchanged; stop the \
+                 container, remove the data that makes the command skip a state, and copy the file into --save-dir"
+            );
             *self.refusals.lock() = Refusals::default();
-            if is_starting && bytes > 0 && matches!(hook, Hook::Command(_)) && !saved.was_read()? {
+            if is_unread {
                 self.keep_unread()?;
             }
             self.set_continued(&marks);
@@ -161,7 +192,7 @@ impl State {
             return Err(failure.into());
         }
         if is_starting {
-            self.progress.lock().start_restore = StartRestore::Interrupted;
+            self.progress.lock().start_restore = StartRestore::Failed;
         }
         Err(anyhow::Error::new(failure).context(RestoreInterrupted))
     }
@@ -173,14 +204,14 @@ impl State {
         is_starting: bool,
     ) -> Result<(), Failure> {
         let Context { program, args, .. } = &*self.context;
-        if is_starting && self.restore_needs_program() {
+        if is_starting {
             self.block_on(self.restore_when_started(hook, saved))
         } else {
             self.block_on(program.run_hook_with_retries(hook, saved, args.hook_timeout))
         }
     }
 
-    fn restore_needs_program(&self) -> bool {
+    pub(super) fn restore_needs_program(&self) -> bool {
         !self.context.args.restores_first() || self.context.program.is_external()
     }
 

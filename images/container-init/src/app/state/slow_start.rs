@@ -1,18 +1,17 @@
-//! Waits with the restore for a program that starts slowly, because a restore that fails sets the saved state aside.
+//! Runs the restore of a start without a time limit, and repeats it while the program cannot respond yet.
 
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 
 use super::State;
-use crate::app::context::Context;
 use crate::hook::{Failure, Hook, RETRY_PAUSE};
 use crate::scratch::HookInput;
 
 /// Time between two runs of a command that has failed.
 const COMMAND_PAUSE: Duration = Duration::from_millis(500);
-const WAITING: &str = "the program did not accept its saved state within --hook-timeout; still waiting for the \
-                       --restore hook, and nothing is saved until it succeeds";
+const WAITING: &str = "the --restore hook has not succeeded within --hook-timeout; still waiting for it, and \
+                       nothing is saved meanwhile";
 
 impl State {
     /// Runs `--restore` until the program has taken or refused the state, the program has exited, or a stop has begun.
@@ -28,16 +27,18 @@ impl State {
     }
 
     async fn repeat_while_starting(&self, hook: &Hook, input: &HookInput) -> Result<(), Failure> {
-        let Context { program, args, .. } = &*self.context;
-        // A program may listen long before it reads a request. A second request could overwrite newer data.
-        let (timeout, pause) = match hook {
-            Hook::Http(_) => (Duration::MAX, RETRY_PAUSE),
-            Hook::Command(_) if args.restore_after_startup => (Duration::MAX, COMMAND_PAUSE),
-            Hook::Command(_) => (args.hook_timeout, COMMAND_PAUSE),
+        let program = &self.context.program;
+        let pause = match hook {
+            Hook::Http(_) => RETRY_PAUSE,
+            Hook::Command(_) => COMMAND_PAUSE,
         };
         let start = Instant::now();
         loop {
-            let Err(failure) = program.run_hook(hook, Some(input), None, timeout).await else {
+            // A hook that is cut off leaves the program with a part of its data.
+            let Err(failure) = program
+                .run_hook(hook, Some(input), None, Duration::MAX)
+                .await
+            else {
                 return Ok(());
             };
             let is_too_early = match hook {
@@ -55,7 +56,7 @@ impl State {
 
     /// Whether a command may have failed only because the program of a sidecar does not respond yet.
     async fn may_be_starting(&self, first_try: Instant) -> bool {
-        if self.context.args.startup.is_some() {
+        if self.context.args.startup.is_some() || !self.restore_needs_program() {
             return false;
         }
         if first_try.elapsed() < self.context.args.hook_timeout {
@@ -73,7 +74,8 @@ impl State {
         let pid = program.pid();
         let start = Instant::now();
         let mut is_reported = false;
-        while pid.is_some() && program.pid() == pid && !self.context.handle.is_shutting_down() {
+        let can_succeed = pid.is_some() || !self.restore_needs_program();
+        while can_succeed && program.pid() == pid && !self.context.handle.is_shutting_down() {
             if !is_reported && start.elapsed() > self.context.args.hook_timeout {
                 is_reported = true;
                 tracing::warn!("{WAITING}");
