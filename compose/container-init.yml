@@ -15,7 +15,7 @@ x-started-by-container-init: &started-by-container-init
   restart: on-failure
   depends_on:
     container-init: {condition: service_completed_successfully}
-  # Longer than container-init's own grace period (--grace).
+  # The time that the program gets to finish its work.
   stop_grace_period: 30s
   healthcheck:
     test: ["CMD", "/init/container-init", "healthcheck", "ready"]

@@ -17,7 +17,7 @@ services:
     # weight too, and times out with a much lower one.
     cpu_shares: 256
     restart: unless-stopped
-    # Longer than log-sidecar's own grace period (--grace).
+    # The time that log-sidecar gets to save the last lines.
     stop_grace_period: 30s
     healthcheck:
       test: ["CMD", "/log-sidecar", "healthcheck"]

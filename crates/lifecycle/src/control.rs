@@ -71,7 +71,7 @@ pub struct LifecycleReport {
     pub preempted: bool,
     /// During a pause: the seconds until it ends by itself.
     pub resumes_in_s: Option<f64>,
-    /// During a shutdown: the seconds until its deadline.
+    /// During a shutdown: the seconds until its deadline, if it has one.
     pub ends_within_s: Option<f64>,
     /// See [`Drain::pause_effect`].
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -141,6 +141,12 @@ impl Lifecycle {
         (machine.state(), machine.ending())
     }
 
+    /// Whether the shutdown waits for work that would be lost, even beyond the default grace period.
+    pub fn outlasts_grace(&self) -> bool {
+        let can_postpone = self.machine.lock().can_postpone();
+        can_postpone && self.drain().is_some_and(|drain| drain.would_lose_work())
+    }
+
     /// Whether the image accepts work.
     pub(crate) fn is_accepting(&self) -> bool {
         self.machine.lock().accepting()
@@ -152,7 +158,9 @@ impl Lifecycle {
         let drain = self.drain();
         let pause_effect = drain.as_ref().and_then(|drain| drain.pause_effect());
         let drain_effect = drain.as_ref().and_then(|drain| drain.drain_effect());
+        let has_deadline = !self.outlasts_grace();
         let machine = self.machine.lock();
+        let deadline = machine.deadline().filter(|_| has_deadline);
         let now = self.now();
         let seconds_until = |time: Duration| time.saturating_sub(now).as_secs_f64();
         LifecycleReport {
@@ -165,7 +173,7 @@ impl Lifecycle {
             plan: Some(machine.plan()),
             preempted: machine.preempted_until().is_some(),
             resumes_in_s: machine.paused_until().map(seconds_until),
-            ends_within_s: machine.deadline().map(seconds_until),
+            ends_within_s: deadline.map(seconds_until),
             pause_effect: pause_effect.map(str::to_owned),
             drain_effect: drain_effect.map(str::to_owned),
         }

@@ -91,7 +91,13 @@ async fn drive(
             // prolong the time in which work is accepted.
             load.in_flight += lifecycle.own_in_flight();
         }
-        let step = lifecycle.with_machine(|machine, now| machine.next(now, load));
+        let outlasts_grace = lifecycle.outlasts_grace();
+        let step = lifecycle.with_machine(|machine, now| {
+            if outlasts_grace {
+                machine.postpone(now);
+            }
+            machine.next(now, load)
+        });
         // Read the drain after the step. If the image sets it at the same time, either this loop or
         // `Lifecycle::set_drain` then calls `stop_accepting`.
         let drain = lifecycle.drain();

@@ -53,8 +53,13 @@ pub trait Drain: Send + Sync {
         Poll::Ready(Ok(()))
     }
     /// Called once, when the process shuts down and accepts no more work. The image must now stop work that would never
-    /// finish by itself. [`Drain::close`] follows after `within` at the latest.
+    /// finish by itself. [`Drain::close`] follows after `within`, unless [`Drain::would_lose_work`] postpones it.
     fn begin_stop(&self, _within: Duration) {}
+    /// Whether an exit at this moment would lose work for good. After a stop signal, and without `--grace`, the
+    /// process then continues until the container engine kills it.
+    fn would_lose_work(&self) -> bool {
+        false
+    }
     /// Describes the data that would be lost if the process were killed now. A shutdown polls this method, and keeps
     /// the result in the termination message of the container.
     fn loss(&self) -> Option<String> {

@@ -57,7 +57,9 @@ pub(crate) struct Config {
     /// Whether the program gets the default effect of signals that were ignored when this process started.
     pub(crate) resets_ignored_signals: bool,
     /// The time for a stop. `None` means that SIGTERM and SIGINT are only passed on, as other init programs do.
-    pub(crate) grace: Option<Duration>,
+    pub(crate) grace: Option<Grace>,
+    /// The usual values of an image's STOPSIGNAL that begin a stop too, so that the hooks run.
+    other_stop_signals: Vec<Signal>,
     /// How long a stop waits before its first signal, if there is no management interface to do that.
     pub(crate) pre_drain: Duration,
     /// The signals of a stop. If it is empty, the signal that requested the stop is sent.
@@ -71,6 +73,13 @@ pub(crate) struct Config {
     /// The signal that this process gets when its parent exits.
     pub(crate) parent_death_signal: Option<Signal>,
     pub(crate) verbosity: Verbosity,
+}
+
+/// The value of `--grace`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Grace {
+    pub(crate) time: Duration,
+    is_set: bool,
 }
 
 /// The program that the supervisor starts or watches.
@@ -148,10 +157,24 @@ pub(crate) fn without_interface() -> Option<Config> {
     let has_variables =
         std::env::vars_os().any(|(name, _)| name.as_encoded_bytes().starts_with(prefix.as_bytes()));
     (!has_variables).then(|| Config {
-        grace: Some(SharedArgs::defaults(&IMAGE).grace),
+        grace: Some(Grace::of(&SharedArgs::defaults(&IMAGE))),
         job_control: JobControl::FollowsProgram,
         ..Config::plain(Target::Command(program))
     })
+}
+
+impl Grace {
+    fn of(shared: &SharedArgs) -> Self {
+        Self {
+            time: shared.grace,
+            is_set: shared.is_grace_set,
+        }
+    }
+
+    /// The time from a stop signal until the program is killed. By default, the container engine kills it.
+    pub(crate) fn after_signal(self) -> Option<Duration> {
+        self.is_set.then_some(self.time)
+    }
 }
 
 impl Target {
@@ -175,6 +198,7 @@ impl Config {
             job_control: JobControl::None,
             resets_ignored_signals: false,
             grace: None,
+            other_stop_signals: Vec::new(),
             pre_drain: Duration::ZERO,
             stop: Vec::new(),
             exit_map: Vec::new(),
@@ -204,8 +228,9 @@ impl Config {
                 || args.stop.is_some()
                 || args.restart != Restart::Never,
             rewrites: args.rewrite.clone(),
-            ignores_resize: plain.ignores_resize || args.ignore_resize,
-            grace: Some(loaded.shared.grace),
+            ignores_resize: plain.ignores_resize || args.ignore_resize || stops_with_winch(args),
+            grace: Some(Grace::of(&loaded.shared)),
+            other_stop_signals: other_stop_signals(args, &plain.target),
             pre_drain: named_pre_drain(&loaded.shared),
             stop: args.stop.clone().map(|it| it.0).unwrap_or_default(),
             exit_map: args.exit_map.clone(),
@@ -226,7 +251,9 @@ impl Config {
     /// one.
     pub(crate) fn begins_stop(&self, signal: Signal) -> bool {
         let first_step = self.stop.first().map(|step| step.signal);
-        [Signal::TERM, Signal::INT].contains(&signal) || first_step == Some(signal)
+        [Signal::TERM, Signal::INT].contains(&signal)
+            || first_step == Some(signal)
+            || self.other_stop_signals.contains(&signal)
     }
 
     /// The exit code of this process for an exit code of the program.
@@ -258,6 +285,29 @@ fn named_pre_drain(shared: &SharedArgs) -> Duration {
         Some(_) => Duration::from_secs_f64(shared.plan().pre_drain_s),
         None => Duration::ZERO,
     }
+}
+
+/// The signals that would otherwise end the program without its hooks, as SIGQUIT ends nginx and PHP-FPM.
+fn other_stop_signals(args: &Args, target: &Target) -> Vec<Signal> {
+    if target.is_external() || !(args.saves() || args.drain.is_some()) {
+        return Vec::new();
+    }
+    let has_other_use = |signal: &Signal| {
+        args.dump_signal == Some(*signal) || args.rewrite.iter().any(|(from, _)| from == signal)
+    };
+    let winch = is_stopped_by_resize(target).then_some(Signal::WINCH);
+    [Signal::QUIT]
+        .into_iter()
+        .chain(winch)
+        .filter(|signal| !has_other_use(signal))
+        .collect()
+}
+
+/// Whether the flags show that the program takes SIGWINCH as a request to stop.
+fn stops_with_winch(args: &Args) -> bool {
+    let mut steps = args.stop.iter().flat_map(|steps| &steps.0);
+    steps.any(|step| step.signal == Signal::WINCH)
+        || args.rewrite.contains(&(Signal::TERM, Some(Signal::WINCH)))
 }
 
 fn is_stopped_by_resize(target: &Target) -> bool {

@@ -20,7 +20,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{self, Pid, WaitOptions};
 
 use crate::config::values::Restart;
-use crate::config::{Config, Target, Verbosity};
+use crate::config::{Config, Grace, Target, Verbosity};
 use crate::output::Streams;
 use crate::program::{Parent, Program};
 use crate::signal::{self, Received, Signal, Signals};
@@ -107,10 +107,11 @@ enum Phase {
         pid: Pid,
         since: Instant,
     },
-    /// The first process has exited, and the others were signalled to exit. They are killed at `until`.
+    /// The first process has exited, and the others were signalled to exit. They are killed at `until`, or else by the
+    /// container engine.
     Leftovers {
         exit_code: u8,
-        until: Instant,
+        until: Option<Instant>,
     },
     Restarting {
         exit_code: u8,
@@ -265,9 +266,9 @@ impl Supervisor {
     /// When the present phase must be looked at again, even without a signal or an event.
     fn phase_end(&self) -> Option<Instant> {
         match self.phase {
-            Phase::Leftovers { until, .. } => Some(until),
+            Phase::Leftovers { until, .. } => until,
             Phase::Restarting { at, .. } => Some(at),
-            Phase::Running { .. } => self.stop.as_ref().map(Stop::next_time),
+            Phase::Running { .. } => self.stop.as_ref().and_then(Stop::next_time),
             Phase::Waiting | Phase::Finished(_) => None,
         }
     }
@@ -326,7 +327,7 @@ impl Supervisor {
                     self.on_exit(pid, exit_code, since)
                 }
                 _ if self.program.commands.exited(child, exit_code) => {}
-                _ if management::was_helper(child) => {}
+                _ if management::was_helper(child) || crate::log_file::is_helper(child) => {}
                 _ => {
                     self.program.orphans_reaped.fetch_add(1, Ordering::Relaxed);
                     if self.config.verbosity >= Verbosity::Orphans {
@@ -347,9 +348,10 @@ impl Supervisor {
             Phase::Leftovers { exit_code, until } => {
                 // Children can also be commands of health checks, which are not waited for.
                 let are_gone = !has_children || self.has_no_leftovers();
-                if are_gone || (self.has_killed_leftovers() && now >= until) {
+                let is_overdue = until.is_some_and(|until| now >= until);
+                if are_gone || (self.has_killed_leftovers() && is_overdue) {
                     self.phase = self.after_exit(exit_code);
-                } else if now >= until {
+                } else if is_overdue {
                     warn(
                         "processes left behind by the program did not exit after SIGTERM; killing them",
                     );
@@ -357,7 +359,7 @@ impl Supervisor {
                     if let Some(end) = &mut self.last_exit {
                         end.has_killed_leftovers = true;
                     }
-                    let until = now + KILL_TIME;
+                    let until = Some(now + KILL_TIME);
                     self.phase = Phase::Leftovers { exit_code, until };
                 }
             }
@@ -413,7 +415,7 @@ impl Supervisor {
                 self.abandon(OWN_FAILURE);
             }
             Event::Stop(within) => self.begin_stop(within),
-            Event::Kill => self.begin_stop(Duration::ZERO),
+            Event::Kill => self.begin_stop(Some(Duration::ZERO)),
             Event::InterfaceFailed => self.continue_without_interface(),
         }
     }
@@ -432,7 +434,7 @@ impl Supervisor {
             Phase::Waiting => self.phase = Phase::Finished(OWN_FAILURE),
             Phase::Restarting { exit_code, .. } => self.phase = Phase::Finished(exit_code),
             _ if self.stop_signal.is_some() => {
-                self.begin_stop(self.config.grace.unwrap_or_default())
+                self.begin_stop(self.config.grace.and_then(Grace::after_signal));
             }
             _ => {}
         }

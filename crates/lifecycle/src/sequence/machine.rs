@@ -13,6 +13,8 @@ pub(super) const IDLE_POLLS: u32 = 5;
 /// How long the process waits for late requests after the first poll that found no work. Without this limit, a client
 /// that keeps sending requests would delay the exit until the end of the grace period.
 pub(super) const LATE_REQUESTS: Duration = Duration::from_secs(1);
+/// How far an overdue drain is postponed at a time. This leaves time for [`IDLE_POLLS`] after the work has ended.
+const POSTPONEMENT: Duration = Duration::from_millis(200);
 /// The pause between two attempts to accept work again after a drain.
 pub(super) const UNDRAIN_RETRY: Duration = Duration::from_millis(200);
 
@@ -30,6 +32,9 @@ pub(crate) struct Machine {
     draining_since: Duration,
     /// The time limits of the shutdown, once it has begun.
     deadlines: Option<Deadlines>,
+    /// The time up to which work that would be lost postpones the end of the drain. Zero unless a stop signal has left
+    /// the end to the engine.
+    postponement_limit: Duration,
     is_preempted: bool,
     /// When the pause ends by itself.
     paused_until: Option<Duration>,
@@ -141,7 +146,10 @@ impl Machine {
                 _ => conflict("resume"),
             },
             Request::Preempt(time) => Ok(self.preempt(now, time)),
-            Request::Shutdown => Ok(self.shutdown(now)),
+            Request::Shutdown => {
+                self.limit_postponement(self.plan.deadlines(now));
+                Ok(self.shutdown(now))
+            }
             Request::WorkEnded => {
                 self.save_time = None;
                 let applied = self.shutdown(now);
@@ -154,7 +162,7 @@ impl Machine {
             Request::StopSignal => {
                 self.stop_signals += 1;
                 match self.stop_signals {
-                    1 => return Ok(self.shutdown(now)),
+                    1 => return Ok(self.first_stop_signal(now)),
                     2 => self.skip_pre_drain = true,
                     _ => return Ok(self.finish(ExitReason::Aborted, State::Stopped, now)),
                 }
@@ -205,6 +213,22 @@ impl Machine {
         let deadlines = self.deadlines.filter(|_| !self.accepting)?;
         let is_saving_first = self.save != Save::Idle && now < deadlines.first_save;
         (!is_saving_first).then(|| deadlines.drain.saturating_sub(now))
+    }
+
+    /// Whether work that would be lost may continue after the deadline of the drain.
+    #[must_use]
+    pub(crate) fn can_postpone(&self) -> bool {
+        self.deadlines
+            .is_some_and(|deadlines| deadlines.drain < self.postponement_limit)
+    }
+
+    /// Keeps the drain from ending at this time, if the shutdown allows that.
+    pub(crate) fn postpone(&mut self, now: Duration) {
+        if let Some(deadlines) = &mut self.deadlines
+            && self.closed.is_none()
+        {
+            deadlines.postpone_drain(self.postponement_limit.min(now + POSTPONEMENT));
+        }
     }
 
     /// The time by which a preempted process must have exited.
@@ -357,6 +381,7 @@ impl Machine {
         let was_preempted = self.is_preempted;
         let previous = self.deadlines;
         let mut deadlines = self.plan.within(time).deadlines(now);
+        self.limit_postponement(deadlines);
         match previous {
             Some(previous) => deadlines = deadlines.earliest(previous),
             None => _ = self.shutdown(now),
@@ -393,6 +418,18 @@ impl Machine {
         self.draining_since = now;
         self.enter(State::Draining, now);
         Applied::Now
+    }
+
+    fn first_stop_signal(&mut self, now: Duration) -> Applied {
+        if self.plan.leaves_end_to_engine {
+            // An earlier request keeps its limit.
+            self.postponement_limit = self.deadlines.map_or(Duration::MAX, |it| it.drain);
+        }
+        self.shutdown(now)
+    }
+
+    fn limit_postponement(&mut self, deadlines: Deadlines) {
+        self.postponement_limit = self.postponement_limit.min(deadlines.drain);
     }
 
     fn shutdown(&mut self, now: Duration) -> Applied {

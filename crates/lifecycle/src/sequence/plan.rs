@@ -21,6 +21,9 @@ pub struct Plan {
     pre_drain: Duration,
     #[serde(skip)]
     save: Duration,
+    /// Whether work that would be lost may outlast the grace period after a stop signal.
+    #[serde(skip)]
+    pub(super) leaves_end_to_engine: bool,
 }
 
 /// The latest end of each phase of a shutdown that has begun, as times since the start of the process.
@@ -62,6 +65,17 @@ impl Plan {
             grace,
             pre_drain,
             save,
+            leaves_end_to_engine: false,
+        }
+    }
+
+    /// The same plan for a user who has set no grace period. Only the container engine knows how much time is left
+    /// after its stop signal, so work that would be lost continues until the engine kills the process.
+    #[must_use]
+    pub fn leaving_end_to_engine(self) -> Self {
+        Self {
+            leaves_end_to_engine: true,
+            ..self
         }
     }
 
@@ -83,7 +97,10 @@ impl Plan {
 
     /// The same plan with a fifth of the grace period reserved for saving the state.
     pub(super) fn with_time_to_save(&self) -> Self {
-        Self::divide(self.grace, self.pre_drain, true)
+        Self {
+            leaves_end_to_engine: self.leaves_end_to_engine,
+            ..Self::divide(self.grace, self.pre_drain, true)
+        }
     }
 
     /// The plan for a preemption, which has this time instead of the grace period.
@@ -111,6 +128,14 @@ fn margin(grace: Duration) -> Duration {
 // === impl Deadlines ===
 
 impl Deadlines {
+    /// Moves the end of the drain to a later time. The phases after it keep their lengths.
+    pub(super) fn postpone_drain(&mut self, until: Duration) {
+        let delay = until.saturating_sub(self.drain);
+        self.drain += delay;
+        self.last_save += delay;
+        self.end += delay;
+    }
+
     /// For each phase, the earlier of two deadlines.
     pub(super) fn earliest(self, other: Self) -> Self {
         Self {

@@ -11,7 +11,7 @@ use lifecycle::Plan;
 use operator_tools::replicate;
 use settings::secret::redact_one;
 use settings::{
-    ConfigError, Effective, Environment, Image, LoadError, Location, LogFormat, duration,
+    ConfigError, Effective, Environment, Image, LoadError, Location, LogFormat, Source, duration,
     listen_address,
 };
 
@@ -58,7 +58,8 @@ pub struct SharedArgs {
         default_value = "plain"
     )]
     pub log_format: LogFormat,
-    /// Grace period: maximum time from a stop request to exit. Unfinished work is then abandoned
+    /// Grace period: maximum time from a stop request to exit. Unfinished work is then abandoned. If unset, work that
+    /// would be lost continues after a stop signal, until the container is killed
     // The default stays below the 30 s that Kubernetes gives a pod to stop.
     #[arg(long, value_name = "DURATION", value_parser = grace, default_value = "25s")]
     pub grace: Duration,
@@ -77,6 +78,9 @@ pub struct SharedArgs {
     /// The platform that starts replicas, if `--replicate` is set.
     #[arg(skip)]
     pub replicate: Option<replicate::Settings>,
+    /// Whether the user has set `--grace`.
+    #[arg(skip)]
+    pub is_grace_set: bool,
     /// Whether this process runs in Kubernetes, where a pod still gets traffic for some seconds after a stop request.
     #[arg(skip)]
     pub kubernetes: bool,
@@ -106,7 +110,12 @@ impl SharedArgs {
     /// How `--grace` is divided between the phases of a shutdown.
     #[must_use]
     pub fn plan(&self) -> Plan {
-        Plan::new(self.grace, self.pre_drain, self.kubernetes)
+        let plan = Plan::new(self.grace, self.pre_drain, self.kubernetes);
+        if self.is_grace_set {
+            plan
+        } else {
+            plan.leaving_end_to_engine()
+        }
     }
 
     /// The shared flags of an image at their defaults, outside Kubernetes.
@@ -128,6 +137,7 @@ impl SharedArgs {
             grace: Duration::from_secs(25),
             pre_drain: None,
             exit_on_network_loss: false,
+            is_grace_set: false,
             kubernetes: false,
             no_color: false,
             warnings: Vec::new(),
@@ -144,6 +154,9 @@ impl SharedArgs {
             config: effective.file.clone(),
             replicate: replicate::Flags::from_arg_matches_mut(matches)?
                 .into_settings(effective, env)?,
+            is_grace_set: effective
+                .get("grace")
+                .is_some_and(|grace| grace.source != Source::Default),
             kubernetes: env
                 .get("KUBERNETES_SERVICE_HOST")
                 .is_some_and(|host| !host.is_empty()),

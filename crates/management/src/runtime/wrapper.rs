@@ -68,10 +68,10 @@ impl Handle {
         driver::save_before_exit(&self.parts.api.lifecycle, &self.parts.api.store).await
     }
 
-    /// Why the saved state was refused at the start, or why the last save failed.
+    /// Whether the shutdown has no time limit of its own, because a stop signal has begun it and `--grace` is not set.
     #[must_use]
-    pub fn state_error(&self) -> Option<String> {
-        self.parts.api.store.report().ok()?.error
+    pub fn outlasts_grace(&self) -> bool {
+        self.parts.api.lifecycle.outlasts_grace()
     }
 
     /// Whether a shutdown has begun.

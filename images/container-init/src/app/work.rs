@@ -325,6 +325,7 @@ impl Drain for Work {
         let has_drain = args.drain.is_some() || shared.plan().pre_drain_s > 0.0;
         let state = self.state.clone().filter(|_| has_drain);
         let time_left = move || deadline.saturating_duration_since(Instant::now());
+        let handle = self.context.handle.clone();
         self.context.handle.runtime().spawn(async move {
             // A hook that hangs must leave the program time to stop.
             if tokio::time::timeout(within / 2, drained).await.is_err() {
@@ -335,8 +336,13 @@ impl Drain for Work {
             if let Some(state) = state {
                 state.save_again(time_left() / 2).await;
             }
-            events.send(Event::Stop(time_left()));
+            let limit = (!handle.outlasts_grace()).then(time_left);
+            events.send(Event::Stop(limit));
         });
+    }
+
+    fn would_lose_work(&self) -> bool {
+        self.context.program.is_unfinished.load(Ordering::Relaxed)
     }
 
     fn loss(&self) -> Option<String> {

@@ -31,8 +31,7 @@ pub(crate) struct Args {
     /// container
     #[arg(long, value_name = "NAME")]
     pub(crate) process: Option<String>,
-    /// Stop signals, each with a timeout, such as TERM:10s,INT:5s,KILL. Default: the signal received. All processes are
-    /// killed when --grace expires
+    /// Stop signals, each with a timeout, such as TERM:10s,INT:5s,KILL. Default: the signal received
     #[arg(long, value_name = "STEPS", value_parser = values::stop_steps)]
     pub(crate) stop: Option<StopSteps>,
     /// Forward signal A as B, such as TERM=QUIT; A=0 drops it. Repeatable
@@ -41,7 +40,7 @@ pub(crate) struct Args {
     /// Send signals to the program's whole process group
     #[arg(long)]
     pub(crate) group: bool,
-    /// Do not forward terminal resizes (SIGWINCH). Always on for Apache
+    /// Do not forward terminal resizes (SIGWINCH). Always on for Apache, and with --stop WINCH
     #[arg(long)]
     pub(crate) ignore_resize: bool,
     /// Exit with code B if the program exits with A, such as 143=0. Repeatable
@@ -93,7 +92,7 @@ pub(crate) struct Args {
     /// Run a --restore command once --startup has passed, not before the program starts
     #[arg(long)]
     pub(crate) restore_after_startup: bool,
-    /// Timeout for each hook
+    /// Timeout for each hook, except the restore at a start
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = values::positive_duration)]
     pub(crate) hook_timeout: Duration,
     /// Where the program's output goes: inherit (container log only) or tee (also `ctl logs`)

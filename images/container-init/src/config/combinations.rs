@@ -129,7 +129,7 @@ pub(super) fn check(loaded: &Loaded<Args>, target: &Target) -> Result<(), Config
 
     let steps = args.stop.iter().flat_map(|steps| &steps.0);
     let waits: Duration = steps.filter_map(|step| step.wait).sum();
-    if waits >= loaded.shared.grace {
+    if loaded.shared.is_grace_set && waits >= loaded.shared.grace {
         let waits = duration::format(waits);
         let message = format!(
             "these steps wait for {waits}, which leaves no time within --grace; set a longer --grace"
@@ -216,6 +216,9 @@ fn flags_without_effect(loaded: &Loaded<Args>, target: &Target) -> Vec<(&'static
 /// container runs, so this is not an error.
 fn late_step(loaded: &Loaded<Args>) -> Option<String> {
     let Loaded { args, shared, .. } = loaded;
+    if !shared.is_grace_set {
+        return None;
+    }
     let time_for_steps = match args.interface {
         Switch::On => args.time_for_program(Duration::from_secs_f64(shared.plan().drain_s)),
         Switch::Off => shared.grace.saturating_sub(super::named_pre_drain(shared)),

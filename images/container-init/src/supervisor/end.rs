@@ -102,9 +102,10 @@ impl Supervisor {
         }
     }
 
-    /// An image's own `STOPSIGNAL` begins no stop unless `--stop` names it, so the program exits without its hooks.
+    /// A `STOPSIGNAL` such as SIGUSR1 begins no stop unless `--stop` names it, so the program exits without its hooks.
     fn report_exit_after_signal(&mut self, exit_code: u8) {
-        let effect_time = SIGNAL_EFFECT_TIME.max(self.config.grace.unwrap_or_default());
+        let grace = self.config.grace.map(|grace| grace.time);
+        let effect_time = grace.unwrap_or_default().max(SIGNAL_EFFECT_TIME);
         if let Some((signal, at)) = self.last_forwarded.take()
             && at.elapsed() <= effect_time
             && !self.is_stopping()
@@ -129,9 +130,10 @@ impl Supervisor {
 
         // A shell that dies of a stop signal leaves its children behind, which need their time to finish.
         let grace = self.config.grace.filter(|_| self.stop_signal.is_some());
-        let until = match &self.stop {
-            Some(stop) => stop.deadline,
-            None => Instant::now() + grace.unwrap_or(LEFTOVER_TIME),
+        let until = match (&self.stop, grace) {
+            (Some(stop), _) => stop.kill_time(),
+            (None, Some(grace)) => grace.after_signal().map(|time| Instant::now() + time),
+            (None, None) => Some(Instant::now() + LEFTOVER_TIME),
         };
         self.phase = Phase::Leftovers { exit_code, until };
     }

@@ -13,8 +13,8 @@ pub(crate) enum Event {
     Start,
     /// The program cannot be run, for this reason.
     Fail(String),
-    /// Send the signals of a stop, and kill what is left after this time.
-    Stop(Duration),
+    /// Send the signals of a stop, and kill what is left after this time, if there is one.
+    Stop(Option<Duration>),
     /// Kill the program now.
     Kill,
     /// The thread of the management interface has stopped for good.

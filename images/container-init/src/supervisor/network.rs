@@ -34,6 +34,8 @@ impl Supervisor {
             crate::error(network_loss::SHUTTING_DOWN);
             network_loss::set_has_ended_process();
             self.on_stop_signal(Signal::TERM);
+            // No engine knows of this stop, so it needs a limit of its own.
+            self.begin_stop(self.config.grace.map(|grace| grace.time));
         }
     }
 }

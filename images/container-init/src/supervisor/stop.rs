@@ -17,8 +17,8 @@ pub(super) struct Stop {
     steps: VecDeque<StopStep>,
     /// When the next step is due; `None` after the last one.
     next_step: Option<Instant>,
-    /// When everything is killed.
-    pub(super) deadline: Instant,
+    /// When everything is killed; `None` if that is left to the container engine.
+    deadline: Option<Instant>,
     /// Whether the program has got a signal of this stop.
     has_signalled: bool,
     has_killed: bool,
@@ -30,14 +30,24 @@ impl Stop {
     }
 
     /// When something must be done next.
-    pub(super) fn next_time(&self) -> Instant {
-        let deadline = if self.has_killed {
-            self.deadline + KILL_TIME
-        } else {
-            self.deadline
-        };
-        self.next_step.map_or(deadline, |step| step.min(deadline))
+    pub(super) fn next_time(&self) -> Option<Instant> {
+        if self.has_killed {
+            return self.deadline.map(|deadline| deadline + KILL_TIME);
+        }
+        earliest(self.next_step, self.deadline)
     }
+
+    /// When the processes that outlive the first one are killed. Without a deadline, the times of `--stop` count.
+    pub(super) fn kill_time(&self) -> Option<Instant> {
+        self.deadline.or_else(|| {
+            let mut before_kill = self.steps.iter().take_while(|it| it.signal != Signal::KILL);
+            before_kill.try_fold(self.next_step?, |time, step| Some(time + step.wait?))
+        })
+    }
+}
+
+fn earliest(first: Option<Instant>, second: Option<Instant>) -> Option<Instant> {
+    first.into_iter().chain(second).min()
 }
 
 impl Supervisor {
@@ -68,7 +78,7 @@ impl Supervisor {
             Some(_) => Duration::ZERO,
             None => self.config.pre_drain,
         };
-        self.begin_stop(grace);
+        self.begin_stop(grace.after_signal());
         if let Some(stop) = self.stop.as_mut().filter(|stop| !stop.has_killed) {
             stop.next_step = Some(Instant::now() + pre_drain);
         }
@@ -78,8 +88,9 @@ impl Supervisor {
     }
 
     /// Begins a stop, or shortens the one that is under way.
-    pub(super) fn begin_stop(&mut self, within: Duration) {
+    pub(super) fn begin_stop(&mut self, within: Option<Duration>) {
         let now = Instant::now();
+        let deadline = within.map(|within| now + within);
         let requested = self.stop_signal.unwrap_or(Signal::TERM);
         let are_killed = self.has_killed_leftovers();
         match &mut self.phase {
@@ -92,12 +103,12 @@ impl Supervisor {
             Phase::Running { .. } if self.program.is_external() && self.config.stop.is_empty() => {
                 self.phase = Phase::Finished(0);
             }
-            Phase::Leftovers { until, .. } if !are_killed => *until = (*until).min(now + within),
+            Phase::Leftovers { until, .. } if !are_killed => *until = earliest(*until, deadline),
             _ => {}
         }
 
         if let Some(stop) = &mut self.stop {
-            stop.deadline = stop.deadline.min(now + within);
+            stop.deadline = earliest(stop.deadline, deadline);
             return;
         }
         let mut steps = VecDeque::from(self.config.stop.clone());
@@ -108,7 +119,7 @@ impl Supervisor {
         self.stop = Some(Stop {
             steps,
             next_step: Some(now),
-            deadline: now + within,
+            deadline,
             has_signalled: false,
             has_killed: false,
         });
@@ -120,7 +131,7 @@ impl Supervisor {
             return;
         };
         if stop.has_killed {
-            if now >= stop.deadline + KILL_TIME {
+            if stop.next_time().is_some_and(|time| now >= time) {
                 warn(
                     "the program did not exit after SIGKILL; it may be blocked on an unresponsive disk",
                 );
@@ -133,10 +144,11 @@ impl Supervisor {
         let step = stop.steps.pop_front_if(|_| is_due);
         // A last step with a time is followed by SIGKILL.
         let signal = step.map_or(Signal::KILL, |step| step.signal);
-        if now >= stop.deadline || (is_due && signal == Signal::KILL) {
+        let is_overdue = stop.deadline.is_some_and(|deadline| now >= deadline);
+        if is_overdue || (is_due && signal == Signal::KILL) {
             stop.has_killed = true;
             stop.next_step = None;
-            stop.deadline = now;
+            stop.deadline = Some(now);
             warn(if stop.has_signalled {
                 "the program did not exit in time; killing all its processes"
             } else {

@@ -100,7 +100,7 @@ fn a_wrong_command_line_starts_nothing() {
             &[Own],
             &[
                 "--stop TERM,KILL echo ran",
-                "--stop TERM:1h echo ran",
+                "--stop TERM:1h --grace 25s echo ran",
                 "--rewrite KILL=0 echo ran",
                 "--exit-map 256=0 echo ran",
                 "--restart always echo ran",

@@ -177,9 +177,13 @@ fn check_judges_the_flags_and_the_program_and_starts_nothing() {
         ),
         ("--stop=TERM sidecar", 2, "name the program with --process"),
         ("sidecar --process=/bin/sh", 2, "without its directory"),
-        ("--stop=TERM:30s,KILL check", 2, "set a longer --grace"),
         (
-            "--stop=TERM:20s,INT --pre-drain=5s check",
+            "--stop=TERM:30s,KILL --grace=25s check",
+            2,
+            "set a longer --grace",
+        ),
+        (
+            "--stop=TERM:20s,INT --pre-drain=5s --grace=25s check",
             0,
             "never sends SIGINT",
         ),

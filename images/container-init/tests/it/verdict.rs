@@ -184,22 +184,6 @@ const FAULTS: &[Fault<Container>] = &[
         },
     },
     Fault {
-        name: "the restore hook fails",
-        stops_job: false,
-        finding: "was refused at the start",
-        inject: |it| {
-            it.init.ctl("state save");
-            it.restart_with("no-restore");
-        },
-        repair: |it| {
-            it.remove("no-restore");
-            it.init.until_status("/readyz", 200);
-            let file = it.dir.path().join(REFUSED);
-            it.init.ctl(&format!("state restore {}", file.display()));
-            it.remove(REFUSED);
-        },
-    },
-    Fault {
         name: "an earlier process has refused the state",
         stops_job: false,
         finding: "was refused at an earlier start",
@@ -211,17 +195,6 @@ const FAULTS: &[Fault<Container>] = &[
         },
         repair: |it| {
             it.remove("no-restore");
-            it.init.until_status("/readyz", 200);
-            it.init.ctl("state save");
-            it.remove(REFUSED);
-        },
-    },
-    Fault {
-        name: "the saved state is damaged",
-        stops_job: false,
-        finding: "was refused at the start",
-        inject: |it| it.restart_with("state/container-init.state"),
-        repair: |it| {
             it.init.until_status("/readyz", 200);
             it.init.ctl("state save");
             it.remove(REFUSED);
@@ -243,22 +216,22 @@ fn the_level_is_ok_exactly_while_the_program_works() {
 
 #[test]
 fn an_exit_after_a_forwarded_signal_warns_of_skipped_hooks() {
-    let script = "trap 'exit 0' QUIT; echo $$ > pid; while :; do sleep 0.05; done";
+    let script = "trap 'exit 0' USR1; echo $$ > pid; while :; do sleep 0.05; done";
     for (flags, is_warned) in [
         (&["--save=exec:true"][..], true),
         (&["--drain=exec:true"], true),
-        (&["--save=exec:true", "--stop=SIGQUIT"], false),
+        (&["--save=exec:true", "--stop=SIGUSR1"], false),
         (&["--save-after-exit=exec:true"], false),
         (&[], false),
     ] {
         let dir = tempdir().unwrap();
         let mut init = Wrapped::ready(dir.path(), &[flags, &["--", "sh", "-c", script]].concat());
         pid_in(dir.path(), "pid");
-        init.child.signal(testing::Signal::SIGQUIT);
+        init.child.signal(testing::Signal::SIGUSR1);
         assert_eq!(init.child.end().code(), Some(0));
         let log = init.child.log().join("\n");
         assert_eq!(
-            log.contains("set --stop SIGQUIT"),
+            log.contains("set --stop SIGUSR1"),
             is_warned,
             "{flags:?}: {log}"
         );

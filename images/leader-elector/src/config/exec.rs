@@ -117,7 +117,7 @@ impl ExecConfig {
             schedule,
             arbiter,
             kill_after: exec_args.kill_after,
-            grace: flags.is_set("grace").then_some(loaded.shared.grace),
+            grace: loaded.shared.is_grace_set.then_some(loaded.shared.grace),
             exit_on_loss: exec_args.exit_on_loss,
             state_file: exec_args.state_file.clone(),
         })
