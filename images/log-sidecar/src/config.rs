@@ -86,6 +86,8 @@ pub(crate) struct Logs {
     pub(crate) path: Pattern,
     /// Whether links may lead out of the pattern's directory.
     pub(crate) follow_links: bool,
+    /// Whether only text is saved of the files without `.log` in their names.
+    pub(crate) skips_binary: bool,
     /// The common parent of all pods' key prefixes, if the prefix of these logs depends on the pod that saves them.
     pub(crate) pod_parent: Option<Arc<str>>,
     /// Name of the stream, with names in braces such as `{app}`.

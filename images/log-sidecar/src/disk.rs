@@ -10,9 +10,11 @@ mod metadata;
 mod missed;
 pub(crate) mod mounts;
 mod offset_reader;
+pub(crate) mod readers;
 mod saved_holes;
 mod space;
 mod text_end;
+mod text_files;
 pub(crate) mod unfinished;
 mod writers;
 

@@ -43,6 +43,8 @@ pub(crate) struct Snapshot {
     pub(crate) incidents: BTreeMap<Incident, u64>,
     /// The patterns that match no file, and since when. Files that matched earlier may still be followed.
     pub(crate) unmatched: BTreeMap<String, Instant>,
+    /// The files that `skip-binary` leaves out.
+    pub(crate) binary_files: Vec<PathBuf>,
     /// One path on each full log volume.
     pub(crate) full_volumes: Vec<PathBuf>,
     /// Whether a drain has put off the next search until its uploads are done. The drain cannot end before that search.

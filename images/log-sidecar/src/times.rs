@@ -102,6 +102,8 @@ pub(crate) struct LineTimes {
     written: Timestamp,
     /// Time of the last line that had one. Lines without a time belong to that line, as in a stack trace.
     last: Option<Timestamp>,
+    /// Whether the line that was read last has a time of its own.
+    has_own_time: bool,
     /// The other instant that this line may have, at the end of summer time.
     alternative: Option<Timestamp>,
     /// Both meanings of the timestamp that was resolved last, if it has two.
@@ -155,6 +157,7 @@ impl LineTimes {
             is_zone_described: false,
             written: Timestamp::MAX,
             last: None,
+            has_own_time: false,
             alternative: None,
             twice: None,
             repeated_hour: RepeatedHour::default(),
@@ -278,6 +281,11 @@ impl LineTimes {
         self.last
     }
 
+    /// Whether [`LineTimes::of`] has returned the line's own time, and not that of a neighbour.
+    pub(crate) fn has_own_time(&self) -> bool {
+        self.has_own_time
+    }
+
     /// The other instant that the last line may have.
     pub(crate) fn alternative(&self) -> Option<Timestamp> {
         self.alternative
@@ -305,6 +313,8 @@ impl LineTimes {
     /// Returns when a line was written; `None` if neither this line nor an earlier one has a time.
     pub(crate) fn of(&mut self, line: &[u8]) -> Option<Timestamp> {
         let own_time = self.own_time(line);
+        // All lines of an entry of the journal were written at once.
+        self.has_own_time = own_time.is_some() || self.has_journal_entries;
         if self.line_format.is_some() && self.format == TimeFormat::Auto {
             self.mismatch.add(line, own_time.is_some());
         }

@@ -183,6 +183,20 @@ fn add_files(snapshot: &Snapshot, facts: &mut Facts) {
         facts.report(Level::Trouble, "saving", &cause, remedy);
     }
 
+    if let Some(first) = snapshot.binary_files.first() {
+        let count = snapshot.binary_files.len();
+        let text = format!(
+            "{count} files that are not text, such as {}",
+            first.display()
+        );
+        facts.note("not saved", &text);
+        let mut binary = Table::new("Files that are not text", &["Path"], &[]);
+        for path in &snapshot.binary_files {
+            binary.add(Level::Ok, &[&path.display()]);
+        }
+        facts.add_table(binary);
+    }
+
     let mut unread = Table::new("Files that cannot be read", &["Path", "Reason"], &[]);
     for (path, reason) in &snapshot.unread {
         unread.add(Level::Trouble, &[&path.display(), reason]);

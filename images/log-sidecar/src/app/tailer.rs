@@ -156,6 +156,7 @@ impl Tailer {
         snapshot.overdue_without_pauses = snapshot.pauses.subtract_from(lag.overdue, now.monotonic);
         snapshot.lost = lost.into();
         snapshot.incidents.clone_from(tail.incidents());
+        snapshot.binary_files = tail.disk().binary_files();
         snapshot.full_volumes = tail.disk().full_volumes();
         let unmatched = tail.disk().unmatched();
         snapshot
@@ -249,6 +250,21 @@ impl Tailer {
         }
         (!losses.is_empty()).then(|| losses.join("; "))
     }
+
+    /// The bytes that a drain must still save. It is at least 1 while there may be lines that are not counted yet.
+    fn work_left(&self) -> u64 {
+        let snapshot = self.snapshot.lock();
+        let lag = snapshot.lag;
+        let needs_search =
+            !snapshot.has_searched || snapshot.is_search_postponed || lag.is_search_incomplete;
+        // Without a journal, only the store knows whether an ignored file is partly saved.
+        let needs_recovery = lag.ignored_files > 0 && !self.is_recovered.load(Ordering::Relaxed);
+        let bytes_left = lag.unsaved_bytes - lag.unfinished_bytes;
+        // Without the record of a loss, `verify` would call the store complete.
+        bytes_left
+            .max(lag.unrecorded_losses)
+            .max((needs_search || needs_recovery).into())
+    }
 }
 
 impl Drain for Tailer {
@@ -257,21 +273,18 @@ impl Drain for Tailer {
         if draining_since == MonotonicMs::ZERO {
             return management::Load::default();
         }
-        let snapshot = self.snapshot.lock();
-        let lag = snapshot.lag;
+        let lag = self.snapshot.lock().lag;
         // An application that stops at the same time writes its last lines now.
         let quiet_for = self.now().monotonic.since(draining_since.max(lag.grown_at));
-        let needs_search =
-            !snapshot.has_searched || snapshot.is_search_postponed || lag.is_search_incomplete;
-        // Without a journal, only the store knows whether an ignored file is partly saved.
-        let needs_recovery = lag.ignored_files > 0 && !self.is_recovered.load(Ordering::Relaxed);
-        let is_waiting = needs_search || needs_recovery || !lag.draining || quiet_for < QUIET_AFTER;
-        let bytes_left = lag.unsaved_bytes - lag.unfinished_bytes;
+        let is_waiting = !lag.draining || quiet_for < QUIET_AFTER;
         management::Load {
-            // Without the record of a loss, `verify` would call the store complete.
-            in_flight: bytes_left.max(lag.unrecorded_losses).max(is_waiting.into()),
+            in_flight: self.work_left().max(is_waiting.into()),
             taken: 0,
         }
+    }
+
+    fn would_lose_work(&self) -> bool {
+        self.work_left() > 0
     }
 
     fn stop_accepting(&self) {

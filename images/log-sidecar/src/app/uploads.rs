@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Instant;
 
 use management::outcomes::Setback;
+use tailing::generation::Phase;
 use tailing::object::Encoder;
 use tailing::period::Timestamps;
 use tailing::save::{Outcome, Saver};
@@ -18,6 +19,8 @@ use super::status::REPAIR_STORE;
 use super::tailer::Tailer;
 use crate::config::DateFrom;
 use crate::disk::local::Local;
+use crate::disk::readers::Readers;
+use crate::store::private::PrivateStore;
 
 impl Tailer {
     /// `rank` is the number of upload threads that were started before this one.
@@ -38,8 +41,9 @@ impl Tailer {
         let pace = |bytes| self.rate_limiter.wait(bytes, || self.is_urgent());
         let wait = |attempt, failure: &Failure| self.wait_for_store(attempt, failure);
         let has_line_dates = self.config.date_from == DateFrom::Lines;
+        let store = PrivateStore::new(&self.store);
         let mut saver = Saver {
-            store: &self.store,
+            store: &store,
             journal: &self.journal,
             compression: self.config.compression,
             layout: self.config.layout,
@@ -65,7 +69,17 @@ impl Tailer {
             };
             self.running_uploads.fetch_add(1, Ordering::Relaxed);
             self.wake_uploads_if_due(&mut tail);
+            let path = &job.part.generation.path;
+            let base = tail
+                .disk()
+                .logs_of(path)
+                .map(|it| it.path.base().to_owned());
             drop(tail);
+            // A seal has no lines, and may be written when its log is gone.
+            store.set_readers(|| match job.part.generation.phase {
+                Phase::Open => Readers::of(&job.part.source, path, base.as_deref().unwrap_or(path)),
+                _ => Readers::All,
+            });
             let started = Instant::now();
             let outcome = saver.save(&job.part, self.now().wall);
             if let Outcome::Saved(new) = &outcome {

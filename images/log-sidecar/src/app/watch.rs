@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Longest time between two searches for files. Some file systems report no new files.
 const SCAN_INTERVAL: Duration = Duration::from_secs(10);
-/// The same while `ignore-older` skips files. Only a search notices their new lines, which a truncation may erase.
+/// The same while `ignore-older` or `skip-binary` skips files. Only a search notices their new lines, which a truncation may erase.
 const SKIPPED_SCAN_INTERVAL: Duration = Duration::from_secs(3);
 /// The pause after a search is this multiple of the search's duration, so that searching takes at most a tenth
 /// of a CPU.
@@ -48,7 +48,9 @@ impl Tailer {
                     .begin(self.now().monotonic, POLL_INTERVAL);
             }
             self.lock().disk().read_events();
-            let scan_interval = if self.snapshot.lock().lag.ignored_files > 0 {
+            let has_unjudged_files = self.lock().disk().has_unjudged_files();
+            let scan_interval = if has_unjudged_files || self.snapshot.lock().lag.ignored_files > 0
+            {
                 SKIPPED_SCAN_INTERVAL
             } else {
                 SCAN_INTERVAL

@@ -70,6 +70,10 @@ impl Drain for Work {
         }
     }
 
+    fn would_lose_work(&self) -> bool {
+        self.tailer().is_none_or(|tailer| tailer.would_lose_work())
+    }
+
     fn loss(&self) -> Option<String> {
         match self.tailer() {
             Some(tailer) => tailer.loss(),

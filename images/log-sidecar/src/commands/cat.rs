@@ -6,6 +6,7 @@ mod notes;
 mod output;
 mod printer;
 mod sort;
+mod untimed;
 
 use std::io;
 
@@ -23,7 +24,7 @@ pub(super) use printer::Printer;
 
 impl StoreCommand<'_> {
     pub(super) async fn cat(&self, args: &CatArgs) -> Result<bool> {
-        let request = Request::for_cat(args, &self.config.descriptions)?;
+        let request = Request::for_cat(args, self.config)?;
         let owners = self.owners(&args.owner)?;
         let walk = self
             .walk_window(self.listed_of(&owners).await?, &request)

@@ -7,6 +7,8 @@ use super::request::Request;
 /// Tolerated skew between the clocks of an application and a store. Stores also truncate times to whole
 /// seconds.
 pub(super) const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);
+/// How long before a file's first timestamp the lines above it, such as a banner, may have been written.
+pub(super) const BANNER_AGE_MAX: SignedDuration = SignedDuration::from_mins(5);
 /// How much two time zones differ at most.
 pub(super) const ZONE_DIFFERENCE_MAX: SignedDuration = SignedDuration::from_hours(26);
 

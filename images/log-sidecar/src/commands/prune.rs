@@ -35,6 +35,9 @@ impl StoreCommand<'_> {
         let selection = if args.include_foreign {
             self.listed_of(&self.owners(&args.owner)?).await?
         } else {
+            if !args.all_streams {
+                self.require_named_streams()?;
+            }
             self.own_logs(&args.owner).await?
         };
         // A log without a seal may still grow, unless no process has sealed it for a long time.

@@ -256,6 +256,11 @@ impl<'p> Part<'p> {
         self.label.end
     }
 
+    /// See [`Label::subdirectory`].
+    pub(super) fn subdirectory(&self) -> Option<&str> {
+        self.label.subdirectory.as_deref()
+    }
+
     /// The log lines of the object, from the first one.
     pub(super) fn content(&self) -> Result<impl Read> {
         Ok(Readable {

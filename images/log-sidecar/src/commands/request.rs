@@ -6,7 +6,9 @@ use jiff::tz::TimeZone;
 use management::ConfigError;
 use management::settings::Location;
 use regex::bytes::{Regex, RegexBuilder};
+use tailing::object::COMPRESSED_BYTES_MAX;
 
+use crate::config::Config;
 use crate::config::args::{CatArgs, TimeArgs};
 use crate::container::Output;
 use crate::times::{Descriptions, TimeArg, TimeFormat};
@@ -32,6 +34,8 @@ pub(super) struct Request<'a> {
     /// Whether `--zone` has named `zone`.
     pub(super) is_zone_named: bool,
     pub(super) descriptions: &'a Descriptions,
+    /// The value of `cut.raw`.
+    object_bytes_max: u64,
     pub(super) pattern: Option<Regex>,
     /// Whether to print only the container's own text, without the fields that the runtime adds.
     pub(super) is_message: bool,
@@ -56,7 +60,7 @@ pub(super) struct Request<'a> {
 
 impl<'a> Request<'a> {
     /// Reads the flags that select lines by time, which `cat`, `restore` and `export` share.
-    pub(super) fn by_time(args: &TimeArgs, descriptions: &'a Descriptions) -> Result<Self> {
+    pub(super) fn by_time(args: &TimeArgs, config: &'a Config) -> Result<Self> {
         let format = args.times;
         let named_zone = args.zone.as_ref();
         let zone = match named_zone {
@@ -79,7 +83,8 @@ impl<'a> Request<'a> {
             zone,
             is_zone_guessed,
             is_zone_named: named_zone.is_some(),
-            descriptions,
+            descriptions: &config.descriptions,
+            object_bytes_max: config.policy.raw,
             pattern: None,
             is_message: false,
             output: None,
@@ -102,8 +107,8 @@ impl<'a> Request<'a> {
     }
 
     /// Reads all flags of `cat`.
-    pub(super) fn for_cat(args: &CatArgs, descriptions: &'a Descriptions) -> Result<Self> {
-        let request = Self::by_time(&args.time, descriptions)?;
+    pub(super) fn for_cat(args: &CatArgs, config: &'a Config) -> Result<Self> {
+        let request = Self::by_time(&args.time, config)?;
         let compile = |pattern: &Regex| {
             RegexBuilder::new(pattern.as_str())
                 .multi_line(true)
@@ -147,6 +152,12 @@ impl<'a> Request<'a> {
 
     pub(super) fn contains(&self, time: Timestamp) -> bool {
         (self.since..self.until).contains(&time)
+    }
+
+    /// Whether an object with this much content may have ended before its file did. The next object can then have lines
+    /// from before the upload of this one.
+    pub(super) fn may_be_of_backlog(&self, content_bytes: u64) -> bool {
+        content_bytes >= (self.object_bytes_max / 2).min(COMPRESSED_BYTES_MAX as u64)
     }
 
     /// The format of the timestamps by which lines are chosen.

@@ -44,7 +44,7 @@ struct SharedFile(Rc<OnceCell<File>>);
 impl StoreCommand<'_> {
     /// Writes each file with the lines that `cat` prints of it.
     pub(super) async fn restore(&self, args: &RestoreArgs) -> Result<bool> {
-        let request = Request::by_time(&args.time, &self.config.descriptions)?;
+        let request = Request::by_time(&args.time, self.config)?;
         let walk = self.walk_window(self.listed().await?, &request).await?;
         let dir = &args.dir;
         create_output_dir(dir)?;
@@ -116,7 +116,7 @@ impl StoreCommand<'_> {
 
     /// Writes each object that has a wanted line. It stays whole, because the name of its file has its offset.
     pub(super) async fn export(&self, args: &ExportArgs) -> Result<bool> {
-        let request = Request::by_time(&args.time, &self.config.descriptions)?;
+        let request = Request::by_time(&args.time, self.config)?;
         let walk = self.walk_window(self.listed().await?, &request).await?;
         let dir = &args.dir;
         create_output_dir(dir)?;

@@ -84,6 +84,8 @@ pub(super) async fn status(args: &CommonArgs, config: &Config) -> Result<bool> {
         // File names may contain any bytes, but JSON strings must be valid Unicode.
         let excluded = tail.disk().excluded();
         let excluded = excluded.iter().map(|path| path.display().to_string());
+        let binary = tail.disk().binary_files();
+        let binary = binary.iter().map(|path| path.display().to_string());
         let line = json!({
             "lag_bytes": lag_bytes,
             "unsaved_bytes": lag.unsaved_bytes,
@@ -92,6 +94,7 @@ pub(super) async fn status(args: &CommonArgs, config: &Config) -> Result<bool> {
             "files": lag.files,
             "unread": unread.collect::<std::collections::BTreeMap<_, _>>(),
             "excluded": excluded.collect::<Vec<_>>(),
+            "not_text": binary.collect::<Vec<_>>(),
         });
         writeln!(out, "{line}")?;
     } else {
@@ -106,6 +109,9 @@ pub(super) async fn status(args: &CommonArgs, config: &Config) -> Result<bool> {
         )?;
         for path in tail.disk().excluded() {
             writeln!(out, "excluded: {}", path.display())?;
+        }
+        for path in tail.disk().binary_files() {
+            writeln!(out, "not text: {}", path.display())?;
         }
         for (path, reason) in tail.unread() {
             writeln!(out, "not read: {}: {reason}", path.display())?;
@@ -184,6 +190,9 @@ pub(crate) fn check(config: &Config, equivalent_file: Option<String>) -> ExitCod
     }
     for path in disk.excluded() {
         report += &format!("excluded: {}\n", path.display());
+    }
+    for path in disk.binary_files() {
+        report += &format!("not text: {}\n", path.display());
     }
     for (path, reason) in unread {
         report += &format!("not read: {}: {reason}\n", path.display());

@@ -232,7 +232,8 @@ impl Planner<'_> {
         }
         if is_auto {
             let times = self.classify(&generations, count - objects.len()).await;
-            let uploads = uploads::in_window(store, objects, self.request).await;
+            let mut uploads = uploads::in_window(store, objects, self.request).await;
+            uploads.end = self.end_of_late_uploads(objects, &times, uploads.end);
             choice.has_unjudged_lines = times[uploads.end..].contains(&Times::Absent);
             *objects = self.near_window(objects, &times, uploads).await?;
         }
@@ -258,8 +259,27 @@ impl Planner<'_> {
         times
     }
 
-    /// Keeps the objects that may have a timestamp in the window, and those that were uploaded in it. Lines without a
-    /// timestamp take that of an earlier line, so the neighbours up to the next timestamp are kept too.
+    /// A line from the end of the window is uploaded after it. Returns the end of the objects that can have such lines
+    /// without a timestamp, given the `first` one that was uploaded after the window.
+    fn end_of_late_uploads(&self, objects: &[&Object], times: &[Times], first: usize) -> usize {
+        let Some(object) = objects.get(first) else {
+            return first;
+        };
+        let begins_late = first == 0 && !uploads::may_have_banner(object, self.request);
+        if begins_late && times[first] != Times::Absent {
+            return first;
+        }
+        let backlog = (first..objects.len() - 1).take_while(|&index| {
+            let bytes = objects[index + 1]
+                .start
+                .saturating_sub(objects[index].start);
+            times[index] == Times::Absent && self.request.may_be_of_backlog(bytes)
+        });
+        first + backlog.count() + 1
+    }
+
+    /// Keeps the objects that may have a timestamp in the window, and those of `uploads`. Lines without a timestamp lie
+    /// between two that have one, so the neighbours up to the next timestamp are kept too.
     async fn near_window<'s>(
         &self,
         objects: &[&'s Object],
@@ -271,10 +291,21 @@ impl Planner<'_> {
         let may_be_within_record = cuts.contains(&true) && objects.len() < MANY_OBJECTS;
         let has_timestamps = may_be_within_record || times.iter().any(|it| *it != Times::Absent);
         let mut is_kept = vec![false; objects.len()];
+        let mut is_wanted: Vec<bool> = (0..objects.len())
+            .map(|index| times[index] == Times::Near || uploads.contains(&index))
+            .collect();
+        // In a backlog, the window may lie between the timestamps of two objects.
+        let timed = (uploads.start..objects.len()).filter(|index| times[*index] != Times::Absent);
+        let mut is_next_before = false;
+        for index in timed.rev() {
+            is_wanted[index] |= times[index] == Times::Before && !is_next_before;
+            is_next_before = times[index] == Times::Before;
+        }
+
         let mut indexes: Vec<_> = (0..objects.len()).collect();
         for mut is_neighbour in cuts {
             for &index in &indexes {
-                if times[index] == Times::Near || uploads.contains(&index) {
+                if is_wanted[index] {
                     is_kept[index] = true;
                     is_neighbour = true;
                 } else if is_neighbour {

@@ -16,7 +16,7 @@ use crate::times::{self, TimeArg, TimeFormat};
 /// The flags that only this image has. Lists of logs are easier to write in a file.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
-    /// Save the logs below /logs to this store, without a configuration file: s3://BUCKET/PREFIX, gs://…, az://… or
+    /// Save the text files below /logs to this store, without a configuration file: s3://BUCKET/PREFIX, gs://…, az://… or
     /// file:///DIR
     #[arg(long, value_name = "URL")]
     pub(crate) store: Option<String>,
@@ -248,12 +248,15 @@ pub(crate) struct PruneArgs {
     pub(crate) common: CommonArgs,
     #[command(flatten)]
     pub(crate) owner: OwnerArgs,
-    /// Delete logs that have not grown for this long, such as 90d; 6m means six minutes
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    /// Delete logs that have not grown for this long, such as 90d
+    #[arg(long, value_name = "DURATION", value_parser = retention)]
     pub(crate) keep: Duration,
     /// List the logs that would be deleted, and delete nothing
     #[arg(id = "dry-run", long, num_args = 0)]
     pub(crate) dry_run: bool,
+    /// Delete in every stream that a name such as {service} matches, whoever has saved it
+    #[arg(id = "all-streams", long, num_args = 0)]
+    pub(crate) all_streams: bool,
     /// Also delete the logs of other configurations: all that are below the fixed directories of store.url
     #[arg(id = "include-foreign", long, num_args = 0)]
     pub(crate) include_foreign: bool,
@@ -263,6 +266,16 @@ pub(crate) struct PruneArgs {
 #[must_use]
 pub(crate) fn command() -> Command {
     management::command::<Args>(&IMAGE)
+}
+
+/// Parses `--keep`. Someone who writes `6m` for six months must not lose all older logs.
+fn retention(text: &str) -> anyhow::Result<Duration> {
+    let mut units = text.split(|character: char| !character.is_alphabetic());
+    anyhow::ensure!(
+        !units.any(|unit| unit == "m"),
+        "expected a unit other than m, which could mean minutes or months: 180d for six months, 360s for six minutes"
+    );
+    Ok(duration::parse(text)?)
 }
 
 fn line_pattern(text: &str) -> Result<Regex, regex::Error> {

@@ -105,6 +105,7 @@ pub(super) fn parse(path: &Path, text: &str, env: &dyn Environment) -> Result<Co
         return Err(top.at("ignore-older").invalid_value(expected));
     }
     let has_daily_prefixes = has_date || keys.roll.0;
+    let layout = keys.layout.map(|word| word.0);
     let policy = Policy {
         raw: keys.cut.raw.0,
         age: whole_millis(keys.cut.age),
@@ -117,10 +118,10 @@ pub(super) fn parse(path: &Path, text: &str, env: &dyn Environment) -> Result<Co
         uploads_early: top
             .get("cut")
             .is_none_or(|cut| cut.get("age").or(cut.get("raw")).is_none()),
-        partial_line: match keys.layout.0 {
+        partial_line: match layout {
             _ if !redaction.is_none() => PartialLine::AfterIdle,
-            Layout::Lines => PartialLine::AtEndOfLog,
-            Layout::Classic => PartialLine::AfterAge,
+            Some(Layout::Lines) => PartialLine::AtEndOfLog,
+            Some(Layout::Classic) | None => PartialLine::AfterAge,
         },
     };
     let spare = keys.spare.unwrap_or_default();
@@ -132,7 +133,7 @@ pub(super) fn parse(path: &Path, text: &str, env: &dyn Environment) -> Result<Co
         is_write_only: store_keys.write_only,
         policy,
         compression: keys.compression.0,
-        layout: keys.layout.0,
+        layout: layout.unwrap_or(Layout::Lines),
         date_from,
         redaction: Arc::new(redaction),
         spare: Spare {
@@ -231,6 +232,7 @@ fn logs(
     Ok(Logs {
         path,
         follow_links: keys.follow_links,
+        skips_binary: keys.skip_binary,
         pod_parent,
         stream: stream.into(),
         place,

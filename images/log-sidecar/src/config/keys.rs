@@ -39,10 +39,9 @@ pub(super) struct FileKeys {
     /// `zstd` or `gzip`.
     #[serde(default)]
     pub(super) compression: CompressionWord,
-    /// `lines` stores only compressed log lines, so query engines can read whole prefixes. `classic` adds JSON objects
-    /// named `seal`.
-    #[serde(default)]
-    pub(super) layout: LayoutWord,
+    /// `lines` makes [an unfinished line](#partial-lines) wait for its end. `classic` writes [seals](#seals) as JSON,
+    /// which query engines must skip.
+    pub(super) layout: Option<LayoutWord>,
     /// Source of `{date}` and `{hour}` in `store.url`: the `upload` time, or timestamps in the `lines`.
     #[serde(default)]
     pub(super) date_from: DateFromWord,
@@ -88,6 +87,9 @@ pub(super) struct LogKeys {
     /// Follow symlinks that point outside the pattern's directory.
     #[serde(default)]
     pub(super) follow_links: bool,
+    /// Skip files that are not text after decompression, unless their names contain `.log`.
+    #[serde(default)]
+    pub(super) skip_binary: bool,
     /// Time zone of timestamps that name none, such as `Europe/Berlin`.
     pub(super) zone: Option<Zone>,
     /// [How each record begins](reading.md#describe-a-log), such as `"%y/%m/%d %H:%M:%S"`. Detected by default.
@@ -161,7 +163,6 @@ words!(
     [("zstd", Compression::Zstd), ("gzip", Compression::Gzip)]
 );
 words!(
-    #[derive(Default)]
     pub(super) LayoutWord(Layout),
     [("classic", Layout::Classic), ("lines", Layout::Lines)]
 );

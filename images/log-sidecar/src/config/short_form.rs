@@ -20,8 +20,13 @@ pub(crate) fn equivalent_file(args: &Args) -> Option<String> {
 
     // A JSON string is also a YAML string.
     let quoted = |text: &str| serde_json::Value::from(text).to_string();
+    // The journal is text too, and changes with each upload.
+    let exclude = match state.strip_prefix("/logs") {
+        Ok(_) => format!(", exclude: [{}]", quoted(&state.to_string_lossy())),
+        Err(_) => String::new(),
+    };
     Some(format!(
-        "logs: [{{stream: logs, path: \"/logs/**/*.log*\"}}]\n\
+        "logs: [{{stream: logs, path: \"/logs/**/*\", skip-binary: true{exclude}}}]\n\
          store: {{url: {}}}\n\
          state: {}\n\
          layout: lines\n",

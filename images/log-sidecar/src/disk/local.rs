@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::fs;
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{DirEntryExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirEntryExt, FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -12,12 +12,12 @@ use std::sync::{Arc, OnceLock};
 use management::LoggedReasons;
 use management::listener::is_spare;
 use parking_lot::Mutex;
-use rustix::fs::OFlags;
 use rustix::process::{Resource, getrlimit};
 use tailing::disk::{
     Destination, Disk, File, FileFingerprint, Found, Inode, Neighbour, Recalled, Stat, Window,
     Writers, fingerprint_now, has_compressed_extension,
 };
+use tailing::generation::escaped;
 
 use super::archive_format::Format;
 use super::compare::Comparisons;
@@ -26,6 +26,7 @@ use super::hole::{HOLE_BYTES_MIN, LeadingHole};
 use super::offset_reader::OffsetReader;
 use super::saved_holes::{SavedHoles, SavedPart};
 use super::text_end::TextEnd;
+use super::text_files::{TextFiles, is_named_like_log};
 use super::unfinished;
 use super::writers::{WatchedFile, WriterWatch};
 use super::{metadata, missed, mounts, space};
@@ -41,7 +42,7 @@ const NEIGHBOURS_PER_FILE: usize = 10;
 /// The end of the error for a device or a pipe.
 pub(crate) const NO_CONTENT: &str = "it has no content that could be saved";
 /// With fewer descriptors, no log can be opened and uploaded.
-const DESCRIPTORS_MIN: u64 = 40;
+const DESCRIPTORS_MIN: u64 = 41;
 /// Minimum number of descriptors that are reserved for connections, uploads and comparisons.
 const SPARE_DESCRIPTORS_MIN: usize = 64;
 
@@ -55,6 +56,8 @@ pub(crate) struct Local {
     dirs: Mutex<Vec<PathBuf>>,
     /// Files and directories that match a pattern but are excluded.
     excluded: Mutex<BTreeSet<PathBuf>>,
+    /// Which files the last search has taken for text, with `skip-binary`.
+    text_files: Mutex<TextFiles>,
     /// Number of files that the last scan found.
     found_count: AtomicUsize,
     /// The patterns that have matched nothing in the last search.
@@ -160,7 +163,7 @@ impl Local {
 
     /// Whether a pattern names this path and does not exclude it.
     fn is_log(&self, path: &Path) -> bool {
-        self.logs.iter().any(|logs| logs.path.matches(path))
+        self.logs_of(path).is_some()
     }
 
     /// Restricts the search to the files of these streams, if there are any.
@@ -182,6 +185,25 @@ impl Local {
     #[must_use]
     pub(crate) fn excluded(&self) -> Vec<PathBuf> {
         self.excluded.lock().iter().cloned().collect()
+    }
+
+    /// Files that `skip-binary` leaves out.
+    pub(crate) fn binary_files(&self) -> Vec<PathBuf> {
+        self.text_files.lock().others()
+    }
+
+    /// Whether `skip-binary` waits for the first bytes of a file.
+    pub(crate) fn has_unjudged_files(&self) -> bool {
+        self.text_files.lock().has_empty()
+    }
+
+    /// The entry of `logs` to which a file belongs.
+    pub(crate) fn logs_of(&self, path: &Path) -> Option<&Logs> {
+        self.logs.iter().find(|logs| logs.path.matches(path))
+    }
+
+    fn must_be_text(&self, path: &Path) -> bool {
+        self.logs_of(path).is_some_and(|logs| logs.skips_binary)
     }
 
     /// Checks that an opened file is inside the directory of its pattern, unless `follow-links` is set. A link may
@@ -273,6 +295,10 @@ impl Disk for Local {
             // The file was deleted just now, or is a link without a target.
             Err(_) => false,
         });
+        if self.logs.iter().any(|logs| logs.skips_binary) {
+            let mut text_files = self.text_files.lock();
+            text_files.retain(&mut found, |path| self.must_be_text(path), LocalFile::new);
+        }
         if let Some(watch) = &self.writer_watch {
             for file in found.iter().filter(|file| file.stat.links > 1) {
                 watch.note_linked(&file.path);
@@ -286,7 +312,10 @@ impl Disk for Local {
     fn take_missed(&self) -> Vec<PathBuf> {
         let watch = self.writer_watch.as_ref();
         let departures = watch.map_or_else(Vec::new, |watch| watch.take_departures());
-        missed::logs(departures, |path| self.is_log(path))
+        // Nothing tells whether a vanished file with another name was a log or a temporary file.
+        missed::logs(departures, |path| {
+            self.is_log(path) && (is_named_like_log(path) || !self.must_be_text(path))
+        })
     }
 
     fn is_excluded(&self, path: &Path) -> bool {
@@ -324,12 +353,18 @@ impl Disk for Local {
     }
 
     fn destination_of_whole_name(&self, path: &Path) -> Option<Destination> {
-        let logs = self.logs.iter().find(|logs| logs.path.matches(path))?;
+        let logs = self.logs_of(path)?;
         let captures = logs.path.captures(path)?;
         Some(Destination {
             stream: logs.stream(&captures),
             dir: logs.place(&captures),
         })
+    }
+
+    fn subdirectory(&self, path: &Path) -> Option<String> {
+        let pattern = &self.logs_of(path).filter(|it| it.path.is_deep())?.path;
+        let dir = path.parent()?.strip_prefix(pattern.base()).ok()?;
+        Some(escaped(dir.as_os_str().as_encoded_bytes())).filter(|dir| !dir.is_empty())
     }
 
     fn take_still_open(&self) -> Vec<PathBuf> {
@@ -380,12 +415,7 @@ impl Disk for Local {
     }
 
     fn open(&self, path: &Path) -> io::Result<LocalFile> {
-        // The open must not block, even if the path is a pipe.
-        let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits().cast_signed();
-        let opened = fs::File::options()
-            .read(true)
-            .custom_flags(flags)
-            .open(path);
+        let opened = metadata::open_without_blocking(path);
         let file = Arc::new(opened.map_err(|error| explained(path, error))?);
         if !is_spare(file.as_raw_fd()) {
             return Err(io::Error::other(
@@ -541,6 +571,10 @@ impl LocalFile {
         let mut first_bytes = [1; HOLE_BYTES_MIN as usize];
         whole.read_at(&mut first_bytes, 0).ok()?;
         first_bytes.iter().all(|byte| *byte == 0).then_some(whole)
+    }
+
+    pub(super) fn metadata(&self) -> io::Result<fs::Metadata> {
+        self.file.metadata()
     }
 
     fn new(path: &Path, file: Arc<fs::File>) -> Self {

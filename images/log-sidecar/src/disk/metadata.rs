@@ -1,12 +1,13 @@
-//! Reads the identity, size and timestamps of a file with `statx`.
+//! Opens a file, and reads its identity, size and timestamps with `statx`.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use rustix::fs::{AtFlags, CWD, Statx, StatxFlags, StatxTimestamp, statx};
+use rustix::fs::{AtFlags, CWD, OFlags, Statx, StatxFlags, StatxTimestamp, statx};
 use tailing::disk::{Inode, Stat};
 use timestamps::WallNs;
 
@@ -18,6 +19,12 @@ const FIELDS: StatxFlags = StatxFlags::BASIC_STATS.union(StatxFlags::BTIME);
 
 pub(super) fn of_path(path: &Path) -> io::Result<Stat> {
     Ok(convert(&statx(CWD, path, AtFlags::empty(), FIELDS)?))
+}
+
+/// Opens a file for reading, and returns at once even if it is a pipe.
+pub(super) fn open_without_blocking(path: &Path) -> io::Result<File> {
+    let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits().cast_signed();
+    File::options().read(true).custom_flags(flags).open(path)
 }
 
 /// The metadata of an open file. For a compressed file, the size is the compressed one.

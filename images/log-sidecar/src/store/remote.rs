@@ -111,6 +111,12 @@ impl Remote {
         &self.root
     }
 
+    /// The directory of a `file` store, unless it was removed or replaced.
+    pub(super) fn local_dir(&self) -> Option<&std::path::Path> {
+        let dir = self.dir.as_ref().filter(|dir| !dir.was_replaced())?;
+        Some(&dir.path)
+    }
+
     /// Sets the result of an earlier test of this store, so that the test is not repeated.
     pub(crate) fn set_fencing(&self, fencing: Fencing) {
         *self.fencing.lock() = Some(fencing);

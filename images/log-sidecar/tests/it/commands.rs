@@ -21,7 +21,10 @@ fn lines_are_found_by_the_times_in_them() {
         String::from_utf8(rig.run(&args).stdout).unwrap()
     };
     assert_eq!(cat(&["--until", "2026-01-31T12:30:00Z"]), noon);
-    assert_eq!(cat(&["--since", "2026-01-31T12:30:00Z"]), later);
+    assert_eq!(
+        cat(&["--since", "2026-01-31T12:30:00Z"]),
+        format!("  at the first line\n{later}")
+    );
 }
 
 #[test]
@@ -46,7 +49,7 @@ fn saved_lines_are_read_back_unchanged() {
 
     let printed = |args: &[&str]| String::from_utf8(rig.run(args).stdout).unwrap();
     assert_eq!(printed(&["cat", "--grep", "line 19[89]"]), lines(198..200));
-    assert_eq!(printed(&["cat", "--until", "1h"]), "");
+    assert_eq!(printed(&["cat", "--times=upload", "--until=1h"]), "");
     let named = printed(&["cat", "--json", "--grep", "without"]);
     assert_eq!(named, "{\"line\":\"without an end\",\"stream\":\"web\"}\n");
     let listed = printed(&["ls", "--json"]);
@@ -88,7 +91,7 @@ fn a_file_that_grew_after_its_seal_is_restored_as_one_file() {
             .flatten()
             .flatten()
             .into_iter()
-            .any(|it| it.path().join("seal").exists())
+            .any(|it| it.path().join("seal.zst").exists())
     });
     rig.write("a.log", &lines(10..20));
     assert_eq!(rig.stop(child), 0);

@@ -134,7 +134,15 @@ fn windows_are_exact_whichever_keys_the_objects_were_saved_with() {
                 &until,
             ],
         );
-        assert_same(&found, &expected, &since);
+        // The trace of an earlier record may have been written at any time before the next one.
+        let lines = found.split_inclusive('\n');
+        let is_of_trace = |line: &&str| {
+            ["java.", "\tat ", "Caused"]
+                .iter()
+                .any(|it| line.starts_with(it))
+        };
+        let records: String = lines.skip_while(is_of_trace).collect();
+        assert_same(&records, &expected, &since);
     }
 }
 

@@ -41,7 +41,7 @@ fn more_files_than_descriptors_are_saved_through_rotation_and_restart() {
 
 #[test]
 fn only_a_limit_at_which_nothing_can_be_saved_is_refused() {
-    for (limit, code) in [(39, 1), (40, 0)] {
+    for (limit, code) in [(40, 1), (41, 0)] {
         let rig = Rig::new("").with_descriptors(limit);
         for number in 0..30 {
             rig.write(&format!("{number}.log"), &format!("line of log {number}\n"));
@@ -50,7 +50,7 @@ fn only_a_limit_at_which_nothing_can_be_saved_is_refused() {
         let log = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{log}");
         assert_eq!(
-            log.contains("needs 40 file descriptors"),
+            log.contains("needs 41 file descriptors"),
             code == 1,
             "{log}"
         );

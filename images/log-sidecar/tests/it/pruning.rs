@@ -136,7 +136,7 @@ impl Bucket {
     }
 
     fn prune(&self, service: &Service, flags: &[&str]) -> Output {
-        let args = [&["prune", "--keep=30d"], flags].concat();
+        let args = [&["prune", "--keep=30d", "--all-streams"], flags].concat();
         service.command(&self.0, self, &args).output().unwrap()
     }
 
@@ -318,7 +318,10 @@ fn the_printed_prefix_protects_neighbours_and_the_deleted_streams_are_named() {
     };
 
     for (flags, verb) in [(&["--dry-run"][..], "would delete"), (&[], "deleting")] {
-        let [_, notes] = run(&services[0], &[&["prune", "--keep", "30d"], flags].concat());
+        let [_, notes] = run(
+            &services[0],
+            &[&["prune", "--keep", "30d", "--all-streams"], flags].concat(),
+        );
         let note = format!("{verb} old logs of the stream \"cart\"");
         assert!(notes.contains(&note), "{notes}");
         assert!(!notes.contains("audit"), "{notes}");

@@ -117,7 +117,8 @@ fn files_without_times_are_chosen_by_their_upload() {
         note.contains("web/0001-plain.log: lines without a timestamp"),
         "{note}"
     );
-    assert_eq!(printed(&rig, &["cat", "--until", "1h"]), "");
+    // Nothing tells how long before its upload the line was written.
+    assert_eq!(printed(&rig, &["cat", "--until", "1h"]), "hello\n");
     assert_eq!(
         printed(&rig, &["cat", "--times", "upload", "--since", "1h"]),
         "hello\n"

@@ -104,7 +104,7 @@ fn serve(bucket: Arc<Mutex<Bucket>>) -> Server {
         if bucket.cold.contains(&key) {
             return respond(client, 403, "", "<Code>InvalidObjectState</Code>");
         }
-        bucket.downloads += usize::from(!key.ends_with("seal"));
+        bucket.downloads += usize::from(!key.contains("/seal"));
         let (object, _) = &bucket.objects[&key];
         let headers = "ETag: \"1\"\r\nLast-Modified: Tue, 01 Jan 2030 00:00:00 GMT\r\n";
         if request.header("range").is_none() {
@@ -140,7 +140,7 @@ fn assert_few_downloads(bucket: &Mutex<Bucket>) {
     let total = bucket
         .objects
         .keys()
-        .filter(|key| !key.ends_with("seal"))
+        .filter(|key| !key.contains("/seal"))
         .count();
     let downloads = std::mem::take(&mut bucket.downloads);
     println!("downloaded {downloads} of {total}");
@@ -199,7 +199,9 @@ fn skipping_objects_changes_no_output() {
         };
         let found = search_in(&rig);
         assert!(found[0].contains(&log(605..606)));
-        assert_eq!(found[2], log(700..701).repeat(13));
+        // The second trace lies between the minute 605 and the third day.
+        let expected = log(700..701) + &trace(30) + &log(700..701).repeat(12);
+        assert_eq!(found[2], expected);
 
         let large = rig.beside().with_variable("TEST_LARGE_ARCHIVE", "1");
         fs::copy(rig.config(), large.config()).unwrap();

@@ -274,6 +274,11 @@ pub trait Disk {
         false
     }
 
+    /// The value of [`crate::object::Label::subdirectory`] for a log.
+    fn subdirectory(&self, _path: &Path) -> Option<String> {
+        None
+    }
+
     /// Where a file at this path would be saved if it were no rotated copy of another log.
     fn destination_of_whole_name(&self, _path: &Path) -> Option<Destination> {
         None

@@ -21,7 +21,7 @@ use crate::timeline::Timelines;
 /// How many bytes of a file are read, redacted and compressed at a time.
 pub const PIECE_BYTES: usize = 256 * 1024;
 /// Compressed size at which an object is complete. It stays in memory until the store has it.
-pub(crate) const COMPRESSED_BYTES_MAX: usize = 8 * 1024 * 1024;
+pub const COMPRESSED_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Maximum length of a label.
 pub const LABEL_BYTES_MAX: u64 = 8 * 1024;
 
@@ -67,6 +67,9 @@ pub struct Label {
     /// Fingerprint of the rules that have replaced secrets. `None` if there were no rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redaction: Option<String>,
+    /// The directories that `**` in the pattern has matched, with the escapes of a key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subdirectory: Option<String>,
 }
 
 /// Last object of a generation. It records the number of objects and their total size, so a listing of the store shows

@@ -29,6 +29,9 @@ use crate::timeline::{self, Span, SpanReaders, Timelines};
 /// that was rewritten is noticed at once, even if its new content is longer.
 const COMPARED_BYTES: u64 = 1024 * 1024;
 
+/// A longer subdirectory is not recorded, because the size of a label is limited.
+const SUBDIRECTORY_BYTES_MAX: usize = 1024;
+
 /// A part of a log that is to be uploaded.
 pub struct Part<F> {
     /// The state of the log. In the phase `Ending`, the seal is written; in the phase `Sealed`, the seal and the
@@ -50,6 +53,8 @@ pub struct Part<F> {
     pub recent: Vec<Bytes>,
     /// Time of the last write to the file.
     pub modified_at: WallNs,
+    /// See [`Label::subdirectory`].
+    pub subdirectory: Option<String>,
 }
 
 /// Result of an upload.
@@ -336,6 +341,10 @@ impl<S: Store> Saver<'_, S> {
             modified_at: part.modified_at,
             split: content.split,
             redaction: self.encoder.redaction.fingerprint(),
+            subdirectory: part
+                .subdirectory
+                .clone()
+                .filter(|it| it.len() <= SUBDIRECTORY_BYTES_MAX),
         };
         generation.content = content.original;
         generation.modified_at = part.modified_at;

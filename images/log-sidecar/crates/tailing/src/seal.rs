@@ -9,10 +9,9 @@ use crate::object::{self, Seal};
 pub(crate) const NAMES: [&str; 3] = ["seal", "seal.zst", "seal.gz"];
 
 /// How new seals are written.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Layout {
     /// The seal is JSON, and has the name `seal`.
-    #[default]
     Classic,
     /// The seal is a compressed object without content, so a program that reads all objects gets only log lines.
     Lines,

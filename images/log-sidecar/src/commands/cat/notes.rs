@@ -16,7 +16,6 @@ pub(in crate::commands) struct Notes {
     pub(super) without_times: Files,
     pub(super) without_zone: Files,
     pub(super) without_output: Files,
-    pub(super) with_late_lines: Files,
     pub(super) with_doubtful_dates: Files,
     pub(super) with_repeated_hour: Files,
     pub(super) with_mismatch: Files,
@@ -99,13 +98,6 @@ impl Notes {
                 "{}: dates that go back by more than a day were taken for a part of the message; if they are \
                  timestamps, set `time-format`",
                 self.with_doubtful_dates.listed()
-            ));
-        }
-        if !self.with_late_lines.is_empty() {
-            print_note(&format!(
-                "{}: lines that were uploaded within the time range were left out, because their timestamps are \
-                 outside of it; `--times upload` chooses lines by the time of their upload",
-                self.with_late_lines.listed()
             ));
         }
         if !self.without_output.is_empty() {

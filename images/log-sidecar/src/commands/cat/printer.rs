@@ -12,6 +12,7 @@ use tailing::timeline::LogName;
 use super::Notes;
 use super::grep::Grep;
 use super::output::LineOutput;
+use super::untimed::{UntimedLines, Verdict};
 use crate::commands::read::Part;
 use crate::commands::request::Request;
 use crate::commands::window::PlannedFile;
@@ -34,11 +35,9 @@ pub(in crate::commands) struct Printer<'a, W> {
     owner: Owner,
     /// Reads the times of the lines; `None` if lines are not chosen by them.
     times: Option<LineTimes>,
-    /// Whether the current object was uploaded within the requested time range. `None` if its lines have their
-    /// own timestamps.
-    is_part_wanted: Option<bool>,
-    /// Whether the current object was uploaded within the requested time range, and `--times` is `auto`.
-    is_uploaded_in_time: bool,
+    /// Whether a line of the current object has a timestamp, or continues a record.
+    has_part_times: bool,
+    untimed: UntimedLines,
     /// Beginning of a line whose end is in the next piece.
     line: Vec<u8>,
     /// Lines that a container wrote to each of its outputs, joined from the parts that were read so far.
@@ -62,8 +61,6 @@ struct FileFindings {
     has_parts_without_times: bool,
     /// Whether `--only` was given and some lines do not name their output.
     has_lines_without_output: bool,
-    /// Whether lines were skipped because of their timestamps, although they were uploaded within the range.
-    has_late_lines: bool,
 }
 
 /// A line that a container runtime may have split.
@@ -87,8 +84,8 @@ impl<'a, W: Write> Printer<'a, W> {
             file: <(String, String)>::default(),
             owner: Owner::new(),
             times: None,
-            is_part_wanted: None,
-            is_uploaded_in_time: false,
+            has_part_times: false,
+            untimed: UntimedLines::default(),
             line: Vec::new(),
             messages: <[Message; 2]>::default(),
             uploaded: Timestamp::MIN,
@@ -136,8 +133,6 @@ impl<'a, W: Write> Printer<'a, W> {
         }
         if self.times.as_ref().is_some_and(LineTimes::has_mismatch) {
             notes.with_mismatch.push(file);
-        } else if findings.has_late_lines {
-            notes.with_late_lines.push(file);
         }
         if findings.has_lines_without_output {
             notes.without_output.push(file);
@@ -166,6 +161,7 @@ impl<'a, W: Write> Printer<'a, W> {
         // The last line of the file before may have no line break.
         self.out.end_line()?;
         self.file = file;
+        self.untimed = UntimedLines::default();
         self.times = self
             .request
             .line_times()
@@ -203,7 +199,11 @@ impl<'a, W: Write> Printer<'a, W> {
             self.end_messages()?;
             self.owner.clone_from(owner);
         }
-        self.out.set_source(&self.file.0, &self.file.1, owner);
+        let (stream, name) = &self.file;
+        match part.subdirectory() {
+            Some(dir) => self.out.set_source(stream, &format!("{dir}/{name}"), owner),
+            None => self.out.set_source(stream, name, owner),
+        }
 
         let Some(times) = &mut self.times else {
             return Ok(());
@@ -217,11 +217,8 @@ impl<'a, W: Write> Printer<'a, W> {
         {
             times.look_ahead(part.content()?)?;
         }
-        let is_auto = self.request.times == Some(TimeFormat::Auto);
-        let is_judged_by_upload = !has_times && is_auto;
-        let is_uploaded_in_time = self.request.contains(self.uploaded);
-        self.is_part_wanted = is_judged_by_upload.then_some(is_uploaded_in_time);
-        self.is_uploaded_in_time = is_auto && is_uploaded_in_time;
+        self.has_part_times = has_times;
+        self.untimed.begin_part(part, has_times, self.request);
         self.findings.has_parts_with_times |= has_times;
         self.findings.has_parts_without_times |= !has_times;
         Ok(())
@@ -230,10 +227,10 @@ impl<'a, W: Write> Printer<'a, W> {
     /// Ends the last line of a file, which may have no line break.
     pub(in crate::commands) fn end_file(&mut self) -> io::Result<()> {
         let line = std::mem::take(&mut self.line);
-        if line.is_empty() {
-            return Ok(());
+        if !line.is_empty() {
+            self.line(&line)?;
         }
-        self.line(&line)
+        self.print_waiting()
     }
 
     /// Prints what is left after the last file.
@@ -244,7 +241,7 @@ impl<'a, W: Write> Printer<'a, W> {
 
     /// Takes a line with its line break.
     fn line(&mut self, line: &[u8]) -> io::Result<()> {
-        let is_in_time = self.is_in_time(line);
+        let verdict = self.judge(line);
         let mut time = self
             .times
             .as_ref()
@@ -257,7 +254,28 @@ impl<'a, W: Write> Printer<'a, W> {
                 .and_then(LineTimes::alternative)
                 .unwrap_or(time);
         }
-        self.findings.has_late_lines |= self.is_uploaded_in_time && !is_in_time;
+        if verdict == Verdict::Waiting {
+            self.untimed.wait(line, time);
+            return Ok(());
+        }
+        self.print_waiting()?;
+        self.filter(line, time, verdict == Verdict::Selected)
+    }
+
+    fn print_waiting(&mut self) -> io::Result<()> {
+        let waiting = self.untimed.take_waiting();
+        if !waiting.is_empty() {
+            // The first line of their record was skipped, so they must not continue an earlier record.
+            self.grep.interrupt();
+        }
+        for (line, time) in waiting {
+            self.filter(&line, time, true)?;
+        }
+        Ok(())
+    }
+
+    /// Applies all conditions but the time range.
+    fn filter(&mut self, line: &[u8], time: Timestamp, is_in_time: bool) -> io::Result<()> {
         let entry = self.request.is_message.then(|| Entry::parse(line));
         let Some(entry) = entry.flatten() else {
             let is_wanted = self.request.output.is_none();
@@ -287,23 +305,38 @@ impl<'a, W: Write> Printer<'a, W> {
         Ok(())
     }
 
-    fn is_in_time(&mut self, line: &[u8]) -> bool {
+    fn judge(&mut self, line: &[u8]) -> Verdict {
+        let request = self.request;
         let Some(times) = &mut self.times else {
-            return true;
+            return Verdict::Selected;
         };
-        if let Some(is_part_wanted) = self.is_part_wanted {
-            return is_part_wanted;
+        let time = if self.has_part_times {
+            times.of(line)
+        } else {
+            times.last()
+        };
+        // A named format skips the files that lack it.
+        if time.is_none() && request.times != Some(TimeFormat::Auto) {
+            return Verdict::Skipped;
         }
-        // Lines before the first timestamp are older than all others.
-        let time = times.of(line).unwrap_or(Timestamp::MIN);
-        let matches = self.request.contains(time);
-        let Some(alternative) = times.alternative() else {
-            return matches;
-        };
-        let other_matches = self.request.contains(alternative);
-        self.findings.has_uncertain_match |= matches != other_matches;
-        self.findings.has_uncertain_time |= matches || other_matches;
-        matches || other_matches
+
+        let alternative = times.alternative().filter(|_| self.has_part_times);
+        let matches = time.is_some_and(|time| request.contains(time));
+        let other_matches = alternative.is_some_and(|time| request.contains(time));
+        if alternative.is_some() {
+            self.findings.has_uncertain_match |= matches != other_matches;
+            self.findings.has_uncertain_time |= matches || other_matches;
+        }
+        let own_time = time.filter(|_| self.has_part_times && times.has_own_time());
+        if let Some(latest) = own_time.map(|time| alternative.unwrap_or(time).max(time)) {
+            self.untimed.note_timestamp(latest, request);
+        }
+        match own_time {
+            _ if other_matches => Verdict::Selected,
+            Some(_) if matches => Verdict::Selected,
+            Some(_) => Verdict::Skipped,
+            None => self.untimed.judge(time, request),
+        }
     }
 
     fn end_messages(&mut self) -> io::Result<()> {

@@ -10,7 +10,7 @@ use super::scope::{Foreign, Namespace, Scope};
 use crate::commands::select::Selection;
 use crate::commands::{StoreCommand, print_note};
 use crate::config::args::OwnerArgs;
-use crate::config::placeholder_value;
+use crate::config::{Logs, placeholder_value};
 
 /// Generations that are outside the scope for the same reason.
 struct Group {
@@ -19,6 +19,21 @@ struct Group {
 }
 
 impl StoreCommand<'_> {
+    /// Fails if a stream of the configuration also matches the streams of every neighbour in the store.
+    pub(super) fn require_named_streams(&self) -> Result<(), ConfigError> {
+        let mut templates = self.config.logs.iter().map(Logs::stream_template);
+        let open_template = templates.find(|it| it.starts_with('{'));
+        let Some(template) = open_template.filter(|_| self.streams.is_empty()) else {
+            return Ok(());
+        };
+        let message = format!(
+            "nothing was deleted, because the stream {template} also matches the streams of other services below \
+             store.url; name each stream with --stream, or add --all-streams if no other service saves there"
+        );
+        let location = Location::Flag("stream".to_owned());
+        Err(ConfigError::message(location, message))
+    }
+
     /// Lists the generations that the flags select, and that this configuration could have written.
     pub(super) async fn own_logs(&self, args: &OwnerArgs) -> Result<Selection> {
         let owners = self.owners(args)?;

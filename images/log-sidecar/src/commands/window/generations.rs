@@ -42,7 +42,15 @@ pub(super) async fn widen(
         .iter()
         .map(|it| archive.catalog.ends(it.position).objects)
         .collect();
-    let uploads = uploads::in_window(store, &Vec::from_iter(ends.iter().flatten()), request).await;
+    let objects = Vec::from_iter(ends.iter().flatten());
+    let mut uploads = uploads::in_window(store, &objects, request).await;
+    // The first upload after the window can have lines from its end.
+    let has_late_lines = uploads.end > 0
+        || file.first().is_some_and(|it| it.need == Need::Untimed)
+        || objects
+            .first()
+            .is_some_and(|first| uploads::may_have_banner(first, request));
+    uploads.end += usize::from(has_late_lines && request.times == Some(TimeFormat::Auto));
     let mut start = 0;
     for (entry, objects) in file.iter_mut().zip(&ends) {
         let end = start + objects.len();

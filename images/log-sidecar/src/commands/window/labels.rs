@@ -23,8 +23,10 @@ const RECORD_OBJECTS_MAX: u32 = 16;
 pub(super) enum Times {
     /// Some may be in the window.
     Near,
-    /// None is in the window.
-    Outside,
+    /// All are before the window.
+    Before,
+    /// None is in the window, and some may be after it.
+    After,
     /// The object has no timestamps.
     Absent,
 }
@@ -83,14 +85,13 @@ pub(super) fn timeline(request: &Request<'_>, saved: &Saved) -> Option<Timeline>
         .of(request.descriptions.format((&saved.seal.origin).into()))
 }
 
-/// Whether a log with a `time-format` was written to in or after the window, although its timestamps end earlier. Its
-/// last object then shows whether the format has stopped matching.
+/// Whether a log was written to in or after the window, although its timestamps end earlier. Its last object may then
+/// end with lines that have none, and shows whether a `time-format` has stopped matching.
 pub(super) fn ends_early(request: &Request<'_>, saved: &Saved) -> bool {
     let window = Window::new(request, saved);
     let written_at: WallSeconds = saved.seal.modified_at.convert();
     let span = timeline(request, saved).and_then(|it| it.since(&Timeline::default()));
-    window.format.is_some()
-        && written_at >= whole_seconds(shifted(request.since, -CLOCK_SKEW_MAX))
+    written_at >= whole_seconds(shifted(request.since, -CLOCK_SKEW_MAX))
         && span.is_some_and(|span| window.ranges.iter().any(|it| span.latest < *it.end()))
 }
 
@@ -103,7 +104,7 @@ pub(super) fn need(request: &Request<'_>, saved: &Saved) -> Need {
     };
     match whole.verdict(&Window::new(request, saved)) {
         _ if ends_early(request, saved) => Need::Wanted,
-        Some(Times::Outside) => Need::Outside,
+        Some(Times::Before | Times::After) => Need::Outside,
         Some(Times::Absent)
             if saved.seal.origin.follows.is_none() || saved.seal.objects > RECORD_OBJECTS_MAX =>
         {
@@ -173,7 +174,12 @@ impl Run {
             .iter()
             .all(|it| latest < *it.start() || *it.end() < earliest)
         {
-            return Some(Times::Outside);
+            let is_before = ranges.iter().all(|it| latest < *it.start());
+            return Some(if is_before {
+                Times::Before
+            } else {
+                Times::After
+            });
         }
         let is_within = ranges
             .iter()

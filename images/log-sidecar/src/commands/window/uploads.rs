@@ -7,6 +7,7 @@ use tailing::archive::Object;
 use tailing::store::Reader;
 
 use super::first_uploaded_since;
+use crate::commands::margins::{BANNER_AGE_MAX, shifted};
 use crate::commands::read::{stored, uploaded};
 use crate::commands::request::Request;
 
@@ -43,4 +44,9 @@ async fn first_since(store: &impl Reader, objects: &[&Object], time: Timestamp) 
         position = start.midpoint(end);
     }
     start
+}
+
+/// Whether the first object of a file may begin with lines from the window, although its timestamps are later.
+pub(super) fn may_have_banner(first: &Object, request: &Request<'_>) -> bool {
+    stored(first) < shifted(request.until, BANNER_AGE_MAX)
 }

@@ -50,11 +50,11 @@ fn all_objects_together_decompress_to_the_lines_alone() {
 
 #[test]
 fn an_archive_with_both_layouts_is_verified_and_pruned() {
-    let rig = Rig::new(SEALING_SOON);
+    let rig = Rig::new(&format!("{SEALING_SOON}\nlayout: classic"));
     rig.write("app.log", &lines(0..10));
     seal(&rig, 1);
     let config = fs::read_to_string(rig.config()).unwrap();
-    fs::write(rig.config(), config + "layout: lines\n").unwrap();
+    fs::write(rig.config(), config.replace("layout: classic", "")).unwrap();
     rig.write("app.log", &lines(10..20));
     seal(&rig, 2);
 

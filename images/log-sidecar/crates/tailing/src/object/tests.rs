@@ -7,6 +7,7 @@ use crate::generation::GenerationId;
 
 fn label() -> Label {
     Label {
+        subdirectory: None,
         origin: Origin {
             repairs: None,
             stream: "web".to_owned(),

@@ -65,6 +65,7 @@ impl<D: Disk> Tail<D> {
         let part = Part {
             generation: Generation::clone(&log.generation),
             source: log.source(),
+            subdirectory: self.disk.subdirectory(&log.generation.path),
             to,
             whole: is_still && to == end,
             has_split: is_settled && to == end,
