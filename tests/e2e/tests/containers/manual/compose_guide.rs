@@ -112,6 +112,8 @@ fn the_page_works_from_its_first_step_to_its_last() -> Result<()> {
         reader.follow_section(GUIDE, section)?;
     }
     ensure!(reader.commands_with(GUIDE, "status.sh")? == STATUS);
+    reader.run(&reader.commands_with(GUIDE, "dumpdata")?)?;
+    reader.run("grep cleared dump.json && ! docker compose exec -T app grep -r cleared /logs")?;
     reader.wait_for("curl -s localhost:8000/prices", "6 None")
 }
 
