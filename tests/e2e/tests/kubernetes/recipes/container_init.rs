@@ -6,6 +6,22 @@ use testing::http;
 
 use super::{ensure_has, only_pod};
 
+/// Only root and the process's own user may read the log.
+fn log_through_port_forward(namespace: &Namespace, pod: &Pod) -> Result<String> {
+    let script = format!(
+        r#"cd "$(dirname "$0")"
+           kubectl "$@" port-forward {} :9672 > forward.log 2>&1 &
+           trap 'kill $!' EXIT
+           timeout 30 sh -c 'until grep -q Forwarding forward.log; do sleep 0.1; done'
+           curl -sSf --noproxy '*' "$(grep -o -m1 '127.0.0.1:[0-9]*' forward.log)/mgmt/v1/logs""#,
+        pod.name
+    );
+    let dir = tempfile::tempdir()?;
+    let path = dir.path().join("forward.sh");
+    std::fs::write(&path, script)?;
+    namespace.run_script(&path.to_string_lossy())
+}
+
 #[test]
 fn redis_keeps_its_data_and_all_programs_have_the_interface() -> Result<()> {
     kubernetes::test(|namespace| {
@@ -19,6 +35,8 @@ fn redis_keeps_its_data_and_all_programs_have_the_interface() -> Result<()> {
         let bank = only_pod(namespace, "bank")?;
         let dump = ["/init/container-init", "ctl", "threads", "--dump"];
         ensure_has(&namespace.exec(&bank, "bank", &dump)?, "Full thread dump")?;
+        let log = log_through_port_forward(namespace, &bank)?;
+        ensure_has(&log, "admin request handled")?;
 
         let prometheus = only_pod(namespace, "prometheus")?;
         until("the visit in Prometheus", || {
