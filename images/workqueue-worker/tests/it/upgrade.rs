@@ -191,6 +191,13 @@ impl Deployment {
             self.ask(&Vec::from_iter(arguments.split(' ')));
         }
 
+        // The baseline's client reads each missing member as false, and consults only the first that is true.
+        let known = http::post(self.queues[0].0, "/v1/known", r#"{"ids":[]}"#);
+        let known = known.unwrap().json();
+        for member in ["tracks_files", "tracks_outputs", "tracks_versions"] {
+            assert_eq!(known[member], true, "{member} in {known}");
+        }
+
         let items = http::get(self.queues[0].0, "/v1/items?stage=upper&state=done");
         let items = items.unwrap().json();
         let id = items["items"][0]["id"].as_str().unwrap();
