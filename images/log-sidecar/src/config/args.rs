@@ -254,7 +254,7 @@ pub(crate) struct PruneArgs {
     /// List the logs that would be deleted, and delete nothing
     #[arg(id = "dry-run", long, num_args = 0)]
     pub(crate) dry_run: bool,
-    /// Delete in every stream that a name such as {service} matches, whoever has saved it
+    /// Delete in every stream that a name such as {service} matches, also in those of other services
     #[arg(id = "all-streams", long, num_args = 0)]
     pub(crate) all_streams: bool,
     /// Also delete the logs of other configurations: all that are below the fixed directories of store.url

@@ -105,7 +105,7 @@ pub struct Hello {
     pub group: Option<Group>,
     /// Present if the member follows its pods.
     pub pod: Option<PodState>,
-    /// What the member knows about rival groups.
+    /// The state with which rival groups fence each other.
     pub fencing: FencingState,
     /// Missing in the first hellos after a start, until the member has read its log.
     pub log: Option<LogState>,

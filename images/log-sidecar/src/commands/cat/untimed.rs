@@ -22,7 +22,7 @@ pub(super) enum Verdict {
     Waiting,
 }
 
-/// What is known about the lines without a timestamp of one file.
+/// The time bounds of the lines without a timestamp in one file, and the lines that wait for a verdict.
 #[derive(Default)]
 pub(super) struct UntimedLines {
     /// Whether an earlier line of the file has a timestamp.

@@ -56,7 +56,7 @@ pub enum Repeat {
     From(StageName),
 }
 
-/// What a queue runs.
+/// The pipeline that a queue runs, and the state of its configuration.
 #[derive(Clone, Debug)]
 pub struct QueueSetup {
     /// The pipeline in use.
