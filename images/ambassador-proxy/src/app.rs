@@ -73,8 +73,6 @@ fn dispatch(mut loaded: Loaded<Args>) -> anyhow::Result<ExitCode> {
             let file = origin.read()?;
             if let Origin::Arguments(_) = origin {
                 loaded.shared.config = None;
-                // The equivalent file has this setting.
-                loaded.args.close_busy_clients = true;
             }
             if loaded.args.test_conf {
                 offline::test_conf(origin.path())

@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use management::facts::{Facts, Level, Table, event_lifetime};
 use routing::ejection::Server;
-use routing::rejections::Remedy;
 use timestamps::MonotonicUs;
 
 use crate::access::Login;
@@ -89,18 +88,9 @@ pub(super) fn describe(pools: &[ServedPool], now: MonotonicUs, facts: &mut Facts
             );
         }
         for rejection in pool.health.rejections.since(recent_since, &pool.conf) {
-            let request = &rejection.request;
-            let (finding, text) = match rejection.remedy {
-                Remedy::AclUser => (
-                    "ACL user",
-                    format!("pool {name} does not enforce the permissions of {request}"),
-                ),
-                _ => (
-                    "rejected request",
-                    format!("pool {name} has rejected {request}"),
-                ),
-            };
-            facts.report(Level::Warning, finding, &text, rejection.remedy.advice());
+            let text = format!("pool {name} has rejected {}", rejection.request);
+            let advice = rejection.remedy.advice();
+            facts.report(Level::Warning, "rejected request", &text, advice);
         }
     }
     facts.note("clients", &clients.to_string());

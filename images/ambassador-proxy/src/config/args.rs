@@ -54,8 +54,9 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration::parse)]
     pub dns_interval: Duration,
 
-    /// At shutdown, disconnect clients between two requests instead of waiting until they leave or are idle
-    #[arg(long)]
+    /// At shutdown, disconnect clients between two requests; with `false`, wait until they leave or are idle
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, action = clap::ArgAction::Set)]
+    #[arg(default_value = "true", default_missing_value = "true")]
     pub close_busy_clients: bool,
 
     /// Validate the configuration like nutcracker: exit with 0 if valid, otherwise 1

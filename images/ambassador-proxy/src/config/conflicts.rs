@@ -66,6 +66,16 @@ pub(super) fn errors(pool: &PoolConfig, body: &Field<'_>) -> Vec<ConfigError> {
         let expected = "\"redis_auth\" as well, because a user needs a password";
         refuse("redis_user", &in_this_pool("redis_user"), expected);
     }
+    let is_guarded = pool.listen.is_local() || pool.requires_password() || pool.open_to_network;
+    if is_redis && !is_guarded {
+        let found = format!(
+            "a password that the proxy would use for every machine that can reach {}",
+            pool.listen
+        );
+        let expected = "\"client_password_file\" as well, a \"listen\" on 127.0.0.1, or \"open_to_network: true\" if \
+                        all of them may read and change the data";
+        refuse("server_password_file", &found, expected);
+    }
     if pool.server_user.is_some() && pool.server_password_file.is_none() {
         let expected = "\"server_password_file\" as well";
         refuse("server_user", "a user without a password", expected);

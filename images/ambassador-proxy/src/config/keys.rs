@@ -72,7 +72,7 @@ pool_keys! {
     backlog: Count => backlog,
     /// Maximum number of clients; additional ones get an error. 0 means unlimited.
     client_connections: Count => client_connections,
-    /// Enable TCP keepalive on client connections.
+    /// Probe a client that has been silent for 300 seconds, and disconnect it if its machine is gone.
     tcpkeepalive: Flag => tcpkeepalive,
     /// Share the port with other processes (`SO_REUSEPORT`).
     reuseport: Flag => reuseport,
@@ -143,8 +143,10 @@ pool_keys! {
     pub(super) client_password_file: Option<FilePath>,
     /// ACL user for `server_password_file`.
     server_user: Option<String>,
-    /// File with the servers' password, reread for each new connection. Clients then need no password.
+    /// File with the servers' password, reread for each new connection. Clients on loopback then need no password.
     server_password_file: Option<FilePath>,
+    /// Let every machine that can reach `listen` use `server_password_file` without a password of its own.
+    open_to_network: Flag => open_to_network,
     /// Use TLS to the servers: `true` to trust the CA bundle, or a mapping with any of `ca`, `cert`, `key` and
     /// `server_name`.
     pub(super) tls: Option<Deferred<TlsValue>>,

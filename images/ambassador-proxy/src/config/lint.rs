@@ -315,12 +315,7 @@ impl Linter<'_> {
                  read and change the data",
                 pool.listen
             );
-            // The servers want a login, which the proxy would do for any client.
-            if pool.server_password_file.is_some() {
-                self.warn(message);
-            } else {
-                self.note(message);
-            }
+            self.note(message);
         }
     }
 

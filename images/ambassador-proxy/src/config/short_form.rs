@@ -12,12 +12,17 @@ use super::args::HostOrAddress;
 const URL_FORM: &str =
     "a server such as redis://HOST or memcached://HOST:PORT, or a command; see --help";
 
-/// The settings of the manual's pool for sessions. A failed server keeps its keys, so no old value returns.
-const SHARDING: &str = "  hash: murmur
+/// A failed server keeps its keys, so no old value returns.
+const REDIS_SHARDS: &str = "  hash: murmur
+  keyspace_commands: true
   auto_eject_hosts: true
   eject_mode: fail_fast
   server_failure_limit: 1
   server_retry_timeout: 2s
+";
+/// No server is ejected, because it would miss deletions after it has recovered, and many clients never see that error.
+const MEMCACHED: &str = "  hash: murmur
+  flush_all: true
 ";
 const PASSTHROUGH: &str = "  passthrough: true\n";
 
@@ -67,7 +72,8 @@ pub(super) fn equivalent_file(
     let listen = listen.with_default_port(protocol.port());
     let settings = match (protocol, servers.len()) {
         (Protocol::Redis, 1) => PASSTHROUGH,
-        _ => SHARDING,
+        (Protocol::Redis, _) => REDIS_SHARDS,
+        (Protocol::Memcached, _) => MEMCACHED,
     };
     let timeout = match protocol {
         // Without the proxy, a stall of five seconds only delays a Redis client.
@@ -81,7 +87,6 @@ pub(super) fn equivalent_file(
     for Server { host, port, .. } in &servers {
         text += &format!("    - \"{host}:{port}:1\"\n");
     }
-    text += "ambassador-proxy:\n  close-busy-clients: true\n";
     Ok(text)
 }
 

@@ -47,7 +47,7 @@ fn defaults_are_those_of_nutcracker() {
             timeout: None,
             backlog: 512,
             client_connections: 0,
-            tcpkeepalive: false,
+            tcpkeepalive: true,
             reuseport: false,
             preconnect: false,
             redis_auth: None,
@@ -81,7 +81,7 @@ fn defaults_are_those_of_nutcracker() {
             keyspace_commands: false,
             passthrough: false,
             disconnect_on_server_loss: false,
-            drop_abandoned_requests: false,
+            drop_abandoned_requests: true,
             cluster: false,
             slots: [],
             sentinel: None,
@@ -93,6 +93,7 @@ fn defaults_are_those_of_nutcracker() {
             tls: None,
             server_user: None,
             server_password_file: None,
+            open_to_network: false,
         }
     "#]]
     .assert_debug_eq(&pool(""));
@@ -236,7 +237,7 @@ fn wrong_values_are_named_with_file_line_and_key() {
         nutcracker.yml:7: alpha.server_connections: found `0`, expected a whole number from 1 to 2147483647
         nutcracker.yml:8: alpha.request_max: found `1Mbit`, expected a number of bytes of at least 1K, such as 65536, 64K or 64MiB
         nutcracker.yml:9: alpha.distribution: found `ketma`, expected one of ketama, modula, random; did you mean ketama?
-        nutcracker.yml:10: alpha: found `hsah`, expected one of listen, servers, hash, hash_tag, distribution, timeout, backlog, client_connections, tcpkeepalive, reuseport, preconnect, redis, redis_auth, redis_db, server_connections, auto_eject_hosts, server_retry_timeout, server_failure_limit, key_bytes, compat, eject_mode, redis_user, resp3, flush_all, miss_on_read_error, request_max, own_connections, split_transactions, keyspace_commands, passthrough, disconnect_on_server_loss, drop_abandoned_requests, cluster, sentinel, sentinel_shards, read_from_replicas, sentinel_user, sentinel_password_file, client_password_file, server_user, server_password_file, tls; did you mean hash?
+        nutcracker.yml:10: alpha: found `hsah`, expected one of listen, servers, hash, hash_tag, distribution, timeout, backlog, client_connections, tcpkeepalive, reuseport, preconnect, redis, redis_auth, redis_db, server_connections, auto_eject_hosts, server_retry_timeout, server_failure_limit, key_bytes, compat, eject_mode, redis_user, resp3, flush_all, miss_on_read_error, request_max, own_connections, split_transactions, keyspace_commands, passthrough, disconnect_on_server_loss, drop_abandoned_requests, cluster, sentinel, sentinel_shards, read_from_replicas, sentinel_user, sentinel_password_file, client_password_file, server_user, server_password_file, open_to_network, tls; did you mean hash?
         nutcracker.yml:11: alpha.compat: found `lenient`, expected strict or friendly
         nutcracker.yml:12: alpha.redis_auth: found nothing, expected one value
         nutcracker.yml:15: alpha.servers[0]: found `h:6379`, expected host:port:weight or /path:weight, with an optional name after a space

@@ -4,14 +4,21 @@ use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::time::Duration;
 
 use mio::net::{TcpListener, TcpStream, UnixListener};
 use mio::{Interest, Registry, Token};
 use routing::config::{Listen, PoolConfig};
-use socket2::{Domain, SockRef, Type};
+use socket2::{Domain, SockRef, TcpKeepalive, Type};
 use tracing::{debug, warn};
 
 use super::socket::Socket;
+
+/// The times of Redis. Without probes, a client whose machine has disappeared would keep its connections for ever.
+const CLIENT_KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(300))
+    .with_interval(Duration::from_secs(100))
+    .with_retries(3);
 
 /// Whether an address is new, or the workers still listen on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -192,7 +199,7 @@ impl Listener {
                 // These calls fail if the client has disconnected. The first read will notice that.
                 let _ = stream.set_nodelay(true);
                 if keepalive {
-                    let _ = SockRef::from(&stream).set_keepalive(true);
+                    let _ = SockRef::from(&stream).set_tcp_keepalive(&CLIENT_KEEPALIVE);
                 }
                 Ok(Socket::Tcp(stream))
             }

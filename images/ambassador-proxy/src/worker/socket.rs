@@ -4,6 +4,7 @@ use std::io::{self, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::path::Path;
+use std::time::Duration;
 
 use mio::event::Source;
 use mio::net::{TcpStream, UnixStream};
@@ -72,6 +73,14 @@ impl Socket {
         if let Socket::Tcp(stream) = self {
             // Without this option the end arrives a moment later.
             let _ = SockRef::from(stream).set_tcp_cork(true);
+        }
+    }
+
+    /// Lets the connection end with a reset, which discards unsent bytes and frees the local port at once.
+    pub(crate) fn reset_on_close(&self) {
+        if let Socket::Tcp(stream) = self {
+            // Without this option the port is only free later.
+            let _ = SockRef::from(stream).set_linger(Some(Duration::ZERO));
         }
     }
 

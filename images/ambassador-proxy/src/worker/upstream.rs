@@ -65,6 +65,9 @@ impl Worker {
         match self.core.upstream_state(index) {
             None => {
                 if let Some(connection) = self.upstreams.remove(index) {
+                    if self.core.ends_with_reset(index) {
+                        connection.socket.reset_on_close();
+                    }
                     connection.close();
                 }
                 self.openings.remove(&index);

@@ -134,7 +134,7 @@ fn commands_take_as_many_arguments_as_with_nutcracker() {
         }
         for (count, (theirs, friendly)) in theirs.iter().zip(&friendly).enumerate() {
             // If nutcracker closes the connection, a friendly pool replies with an error or serves the command.
-            let differs = theirs != friendly && theirs.end != End::Closed;
+            let differs = theirs != friendly && theirs.end != End::Closed && *name != "auth";
             if differs || friendly.end != End::Open {
                 let (theirs, friendly) = (shown(theirs), shown(friendly));
                 writeln!(

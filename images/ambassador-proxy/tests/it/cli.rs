@@ -95,7 +95,7 @@ fn wrong_values_name_file_line_and_key() {
             "redis: true",
             "rediss: true",
             expect![[r#"
-            ambassador-proxy: file.yml:12: sessions: found `rediss`, expected one of listen, servers, hash, hash_tag, distribution, timeout, backlog, client_connections, tcpkeepalive, reuseport, preconnect, redis, redis_auth, redis_db, server_connections, auto_eject_hosts, server_retry_timeout, server_failure_limit, key_bytes, compat, eject_mode, redis_user, resp3, flush_all, miss_on_read_error, request_max, own_connections, split_transactions, keyspace_commands, passthrough, disconnect_on_server_loss, drop_abandoned_requests, cluster, sentinel, sentinel_shards, read_from_replicas, sentinel_user, sentinel_password_file, client_password_file, server_user, server_password_file, tls; did you mean redis?
+            ambassador-proxy: file.yml:12: sessions: found `rediss`, expected one of listen, servers, hash, hash_tag, distribution, timeout, backlog, client_connections, tcpkeepalive, reuseport, preconnect, redis, redis_auth, redis_db, server_connections, auto_eject_hosts, server_retry_timeout, server_failure_limit, key_bytes, compat, eject_mode, redis_user, resp3, flush_all, miss_on_read_error, request_max, own_connections, split_transactions, keyspace_commands, passthrough, disconnect_on_server_loss, drop_abandoned_requests, cluster, sentinel, sentinel_shards, read_from_replicas, sentinel_user, sentinel_password_file, client_password_file, server_user, server_password_file, open_to_network, tls; did you mean redis?
         "#]],
         ),
         (

@@ -212,18 +212,18 @@ fn clients_need_one_of_the_passwords_in_their_file() {
 }
 
 #[test]
-fn an_acl_user_that_is_not_enforced_causes_a_warning() {
+fn a_user_that_the_pool_cannot_serve_gets_no_permissions() {
     let setup = Setup::start("one", "");
-    for user in ["app", "default", "reader"] {
-        assert_eq!(
-            Client::query_once(setup.port, &["AUTH", user, "secret"]),
-            OK
-        );
+    let mut client = Client::connect(setup.port);
+    for user in ["app", "default"] {
+        let refusal = client.query(&["AUTH", "reader", "secret"]);
+        assert!(refusal.starts_with("-WRONGPASS the proxy"), "{refusal}");
+        assert!(client.query(&["SET", "k", "v"]).starts_with("-NOAUTH"));
+
+        assert_eq!(client.query(&["AUTH", user, "secret"]), OK);
+        assert_eq!(client.query(&["SET", "k", "v"]), OK);
     }
-    setup.proxy.wait_for_status(&["WARNING", "the user reader"]);
-    setup.proxy.wait_for_log(&["does not enforce", "reader"]);
-    assert_eq!(
-        setup.proxy.log().matches("has named an ACL user").count(),
-        1
-    );
+    let hello = client.query(&["HELLO", "3", "AUTH", "reader", "secret"]);
+    assert!(hello.starts_with("-WRONGPASS"), "{hello}");
+    setup.proxy.wait_for_status(&["WARNING", "an ACL user"]);
 }

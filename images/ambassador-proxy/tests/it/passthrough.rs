@@ -190,3 +190,31 @@ fn pools_that_cannot_pass_commands_through_are_refused() {
         assert!(checked.stderr.contains("passthrough"), "{}", checked.stderr);
     }
 }
+
+/// Counts the local ports that closed connections to this port of 127.0.0.1 still occupy.
+fn time_waits_towards(port: u16) -> usize {
+    let table = fs::read_to_string("/proc/net/tcp").unwrap();
+    // The state follows the remote address.
+    table.matches(&format!(" 0100007F:{port:04X} 06 ")).count()
+}
+
+#[test]
+fn short_connections_lose_no_request_and_leave_no_port_in_use() {
+    let redis = Redis::start(&[]);
+    let port = free_port();
+    let proxy = Proxy::start(&pool(port, redis.port, PASSTHROUGH), &[]);
+    let before = time_waits_towards(redis.port);
+
+    for _ in 0..200 {
+        assert!(Client::query_once(port, &["INCR", "awaited"]).starts_with(':'));
+        // This client leaves without its reply.
+        Client::connect(port).send(&request(&["INCR", "abandoned"]));
+    }
+    let mut client = Client::connect(port);
+    wait_until("all requests are executed", || {
+        client.query(&["MGET", "awaited", "abandoned"]) == "*2\r\n$3\r\n200\r\n$3\r\n200\r\n"
+    });
+    // A server that is slow on a busy machine gets a half-close, which leaves a port.
+    let waiting = time_waits_towards(redis.port).saturating_sub(before);
+    assert!(waiting < 100, "{waiting} ports\n{}", proxy.log());
+}

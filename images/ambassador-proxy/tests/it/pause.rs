@@ -83,7 +83,6 @@ fn a_pause_that_is_longer_than_the_timeout_fails_no_request_and_ends_by_itself()
     // These are more requests than a client may have without a reply.
     old_client.send(&request(&["INCR", "old"]).repeat(1500));
     new_client.send(&request(&["INCR", "new"]).repeat(1500));
-    new_client.half_close();
     assert_held(&mut old_client);
     assert_held(&mut new_client);
     assert_eq!(
@@ -106,7 +105,6 @@ fn a_pause_that_is_longer_than_the_timeout_fails_no_request_and_ends_by_itself()
             assert_eq!(client.resp().unwrap(), format!(":{count}\r\n").as_bytes());
         }
     }
-    assert!(new_client.is_closed());
     wait_until("the proxy is ready", || setting.proxy.ready_status() == 200);
     load.wait_for_rounds(100);
     load.finish();
@@ -185,12 +183,12 @@ fn resume_says_when_the_pause_had_expired() {
 }
 
 #[test]
-fn with_the_key_a_client_that_has_left_has_no_request_executed() {
+fn a_client_that_has_left_has_no_request_executed() {
     for extra_key in ["", "passthrough: true, "] {
         let redis = Server::redis(&[]);
         let port = free_port();
         let config = format!(
-            "db: {{listen: '127.0.0.1:{port}', redis: true, drop_abandoned_requests: true, {extra_key}\
+            "db: {{listen: '127.0.0.1:{port}', redis: true, {extra_key}\
              servers: ['127.0.0.1:{}:1']}}",
             redis.port
         );

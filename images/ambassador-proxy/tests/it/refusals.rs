@@ -306,14 +306,16 @@ fn the_body_of_an_http_request_is_not_executed() {
 
 // === memcached ===
 
-/// pymemcache sends `flush_all noreply`, so only the log can show that nothing was deleted.
+/// pymemcache sends `flush_all noreply`, and reads no error.
 #[test]
-fn the_log_warns_that_flush_all_is_turned_off() {
+fn a_refused_flush_all_without_a_reply_closes_the_connection() {
     let memcached = Server::memcached(&[]);
     let (proxy, port) = proxy("", memcached.port);
     let mut client = Client::connect(port);
-    client.send(b"flush_all noreply\r\nflush_all noreply\r\n");
-    assert!(client.query_memcache("version\r\n").starts_with("VERSION"));
+    let refusal = client.query_memcache("flush_all\r\n");
+    assert!(refusal.starts_with("CLIENT_ERROR"), "{refusal}");
+    client.send(b"flush_all noreply\r\nget k\r\n");
+    assert!(client.is_closed());
     let message = "a client has sent flush_all, which is turned off; the pool needs the setting flush_all: true";
     let count = || {
         let log = proxy.child.log();

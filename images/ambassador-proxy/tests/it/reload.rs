@@ -414,7 +414,7 @@ fn tcpkeepalive_applies_at_the_start_and_after_reloads_and_drains() {
     let port = free_port();
     let config =
         |keepalive: &str| pool("p", port, &["redis: true", keepalive], &[server.entry("a")]);
-    let proxy = Proxy::start(&config("tcpkeepalive: true"), &["--watch-interval", "0s"]);
+    let proxy = Proxy::start(&config("timeout: 10s"), &["--watch-interval", "0s"]);
     assert!(is_kept_alive(port), "at the start");
     for (keepalive, expected) in [("false", false), ("true", true)] {
         reload(&proxy, &config(&format!("tcpkeepalive: {keepalive}")));

@@ -8,7 +8,7 @@ use expect_test::expect;
 use testing::wait::until;
 use testing::{Child, child, needs};
 
-use crate::support::{Proxy, Server, free_port};
+use crate::support::{Client, Proxy, Server, free_port};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_ambassador-proxy");
 
@@ -52,8 +52,6 @@ fn check_prints_the_equivalent_file() {
           passthrough: true
           servers:
             - "redis:6379:1"
-        ambassador-proxy:
-          close-busy-clients: true
     "#]]
     .assert_eq(&equivalent_file(&["check", "redis://redis/"]));
     let memcached = [
@@ -68,15 +66,10 @@ fn check_prints_the_equivalent_file() {
           redis: false
           timeout: 4s
           hash: murmur
-          auto_eject_hosts: true
-          eject_mode: fail_fast
-          server_failure_limit: 1
-          server_retry_timeout: 2s
+          flush_all: true
           servers:
             - "a:11211:1"
             - "[fd00::1]:7:1"
-        ambassador-proxy:
-          close-busy-clients: true
     "#]]
     .assert_eq(&equivalent_file(&memcached));
 }
@@ -109,6 +102,33 @@ fn the_equivalent_file_finds_every_key() {
         redis_cli(port, &format!("mget {}", keys.join(" "))),
         keys.join(" ")
     );
+}
+
+#[test]
+fn several_servers_can_be_listed_and_emptied() {
+    let urls = |scheme: &str, servers: &[Server; 2]| {
+        (servers.each_ref()).map(|server| format!("{scheme}://127.0.0.1:{}", server.port))
+    };
+
+    let servers = [(); 2].map(|()| Server::redis(&[]));
+    let (_proxy, port) = start(&urls("redis", &servers).each_ref().map(String::as_str));
+    assert_eq!(redis_cli(port, "mset a 1 b 1 c 1 d 1 e 1 f 1"), "OK");
+    assert_eq!(redis_cli(port, "dbsize"), "6");
+    assert_eq!(redis_cli(port, "flushdb"), "OK");
+    for server in &servers {
+        assert_eq!(redis_cli(server.port, "dbsize"), "0");
+    }
+    assert!(redis_cli(port, "auth secret").contains("cannot forward a client's password"));
+
+    let servers = [(); 2].map(|()| Server::memcached(&[]));
+    let (_proxy, port) = start(&urls("memcached", &servers).each_ref().map(String::as_str));
+    let mut client = Client::connect(port);
+    for key in 'a'..='f' {
+        let set = format!("set {key} 0 0 1\r\n1\r\n");
+        assert_eq!(client.query_memcache(&set), "STORED\r\n");
+    }
+    let flush_and_get = "flush_all noreply\r\nget a b c d e f\r\n";
+    assert_eq!(client.query_memcache(flush_and_get), "END\r\n");
 }
 
 #[test]

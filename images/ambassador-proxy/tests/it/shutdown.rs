@@ -16,6 +16,7 @@ struct Setting {
     proxy: Proxy,
 }
 
+/// A proxy that waits for its clients to leave.
 fn setting(grace: &str) -> Setting {
     let servers = [Server::redis(&[]), Server::memcached(&[])];
     let ports = [free_port(), free_port()];
@@ -27,7 +28,7 @@ fn setting(grace: &str) -> Setting {
         ports[1],
         servers[1].entry("b"),
     );
-    let proxy = Proxy::start(&config, &["--grace", grace]);
+    let proxy = Proxy::start(&config, &["--grace", grace, "--close-busy-clients=false"]);
     Setting {
         servers,
         ports,
@@ -217,7 +218,7 @@ fn busy_clients_are_closed_with_a_reply_for_each_executed_request() {
             "p:\n  listen: 127.0.0.1:{port}\n  redis: true\n  passthrough: {passthrough}\n  servers:\n{}",
             server.entry("a")
         );
-        let mut proxy = Proxy::start(&config, &["--grace", ENDLESS, "--close-busy-clients"]);
+        let mut proxy = Proxy::start(&config, &["--grace", ENDLESS]);
         let mut blocked = Client::connect(port);
         blocked.send(&request(&["BLPOP", "list", "0"]));
         let mut subscriber = Client::connect(port);

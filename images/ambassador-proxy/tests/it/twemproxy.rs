@@ -195,10 +195,16 @@ suite! {
             GET k => $1 v
             AUTH wrong => -ERR invalid password
             GET k => -NOAUTH Authentication required");
-        test_nopass_on_proxy ALL Redis PASSWORD "" |mut play| play.check("
-            PING => +PONG
-            SET k v => -NOAUTH Authentication required.
-            AUTH any => -ERR Client sent AUTH, but no password is set");
+        test_nopass_on_proxy ALL Redis PASSWORD "" |mut play| {
+            play.check("PING => +PONG\nSET k v => -NOAUTH Authentication required.");
+            let refusal = if play.part == Friendly {
+                "the proxy cannot forward a client's password, and no password is set in its pool; \
+                 set redis_auth or server_password_file in a configuration file"
+            } else {
+                "Client sent AUTH, but no password is set"
+            };
+            play.check(&format!("AUTH any => -ERR {refusal}"));
+        };
         test_badpass_on_proxy ALL Redis PASSWORD "redis_auth: wrong" |mut play| {
             play.check("GET k => -NOAUTH Authentication required\nAUTH wrong => +OK\nPING => +PONG");
             let theirs = play.part == Nutcracker;

@@ -3,6 +3,7 @@
 //! The caller reads them from a file and checks them. The names of the fields are the keys of nutcracker's file.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -172,7 +173,7 @@ pub struct PoolConfig {
     pub passthrough: bool,
     /// Whether a request that meets a lost server or `CLUSTERDOWN` closes its client's connection.
     pub disconnect_on_server_loss: bool,
-    /// Whether the requests that a pause holds are dropped if their client closes its sending side.
+    /// Whether the requests that a pause holds are dropped if their Redis client closes its sending side.
     pub drop_abandoned_requests: bool,
     /// Whether the servers are nodes of a Redis Cluster. The caller queries the cluster for its primaries, and then
     /// gives the core a configuration with these as `servers`.
@@ -200,6 +201,8 @@ pub struct PoolConfig {
     /// File with the password of the servers, which replaces `redis_auth` for them. The caller authenticates with it
     /// before it reports a connection as up, so the core must not send `RESET`, which logs out.
     pub server_password_file: Option<PathBuf>,
+    /// Whether a pool with `server_password_file` may serve other machines without a password.
+    pub open_to_network: bool,
 }
 
 // === impl Address, Listen ===
@@ -224,6 +227,19 @@ impl Address {
     /// Whether this address stands for a primary that no Sentinel has named yet.
     pub fn is_unknown_primary(&self) -> bool {
         self.primary_name().is_some()
+    }
+}
+
+impl Listen {
+    /// Whether only programs on this machine or in this pod can connect.
+    pub fn is_local(&self) -> bool {
+        match self {
+            Listen::Tcp { host, .. } => match host.parse::<IpAddr>() {
+                Ok(address) => address.to_canonical().is_loopback(),
+                Err(_) => host.eq_ignore_ascii_case("localhost"),
+            },
+            Listen::Unix { .. } => true,
+        }
     }
 }
 
@@ -296,7 +312,7 @@ impl Default for PoolConfig {
             timeout: None,
             backlog: 512,
             client_connections: 0,
-            tcpkeepalive: false,
+            tcpkeepalive: true,
             reuseport: false,
             preconnect: false,
             redis_auth: None,
@@ -319,7 +335,7 @@ impl Default for PoolConfig {
             keyspace_commands: false,
             passthrough: false,
             disconnect_on_server_loss: false,
-            drop_abandoned_requests: false,
+            drop_abandoned_requests: true,
             cluster: false,
             slots: Vec::new(),
             sentinel: None,
@@ -331,6 +347,7 @@ impl Default for PoolConfig {
             tls: None,
             server_user: None,
             server_password_file: None,
+            open_to_network: false,
         }
     }
 }

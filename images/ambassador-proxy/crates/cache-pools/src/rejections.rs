@@ -33,7 +33,7 @@ pub enum Remedy {
     Password,
     /// The client must use memcached's text protocol.
     TextProtocol,
-    /// `passthrough: true`, or a pool for each user. The client has named an ACL user, and was served as another one.
+    /// `passthrough: true`, or a pool for each user.
     AclUser,
 }
 

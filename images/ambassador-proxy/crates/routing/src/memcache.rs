@@ -15,8 +15,8 @@ use crate::client::replies::CloseState;
 use crate::connection::upstreams::Upstreams;
 use crate::ejection::Version;
 use crate::forward::{
-    close_without_reply, fail, forward_to, note_rejection, refuse_bytes, send_fragments,
-    send_merged, send_to_all, sender, track_noreply,
+    close_after_error, close_without_reply, fail, forward_to, note_rejection, refuse_bytes,
+    send_fragments, send_merged, send_to_all, sender, track_noreply,
 };
 use crate::pool::PLACEHOLDER;
 use crate::state::fragments::{Merge, MergedReply};
@@ -88,9 +88,11 @@ fn handle_line(
         }
         Verb::FlushAll => {
             note_rejection(client, upstreams, "flush_all", Remedy::FlushAll);
-            reply_locally(
-                client,
-                line.noreply,
+            if line.noreply {
+                // The client reads no error, and would go on as if the cache were empty.
+                return close_after_error(client, upstreams);
+            }
+            client.replies.reply_locally(
                 b"CLIENT_ERROR flush_all is turned off; the pool needs the setting flush_all: true\r\n",
             );
         }

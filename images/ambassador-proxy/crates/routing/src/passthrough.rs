@@ -12,7 +12,7 @@ use cache_protocol::{ProtocolError, Scan};
 
 use crate::client::Client;
 use crate::client::replies::CloseState;
-use crate::connection::dedicated::disconnect;
+use crate::connection::dedicated::{disconnect, is_answered};
 use crate::connection::upstreams::Upstreams;
 use crate::failure::Failure;
 use crate::forward::sender;
@@ -26,6 +26,10 @@ use crate::state::scanner::Scanner;
 
 /// How long a server may stay silent while its connection is closing.
 pub(crate) const CLOSING_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// How long a server may stay silent before it learns that its client has left. If it replies sooner, the connection
+/// ends with a reset, which frees the local port at once.
+const HALF_CLOSE_DELAY: Duration = Duration::from_millis(100);
 
 /// A command after which no further request is passed on.
 #[derive(Clone, Copy)]
@@ -232,38 +236,32 @@ fn may_block(name: &[u8]) -> bool {
         })
 }
 
-/// Whether the server has replied to all requests of a client.
-pub(crate) fn is_idle(client: &Client, upstreams: &Upstreams) -> bool {
-    let (Some(upstream), Some(state)) = (client.passthrough_upstream(), &client.passthrough) else {
-        return true;
-    };
-    let up = &upstreams.connections[upstream];
-    let has_output = up.out.has_requests();
-    state.owed_replies == 0 && !state.is_opaque && !has_output && !up.reader.streams_reply()
-}
-
 /// Passes no further request on. Both connections close when the server has sent its last reply.
 pub(crate) fn finish(client: &mut Client, upstreams: &mut Upstreams) {
     let upstream = client.passthrough_upstream();
-    let Some(upstream) = upstream.filter(|_| !is_idle(client, upstreams)) else {
+    let Some(upstream) = upstream.filter(|_| !is_answered(client, upstreams)) else {
         return disconnect(client, upstreams);
     };
     client.replies.end(CloseState::AfterReplies);
-
-    let up = &mut upstreams.connections[upstream];
-    up.usage
-        .set_idle_until(up.usage.idle_until().min(upstreams.now + CLOSING_TIME_MAX));
-    upstreams.next_deadline = upstreams.next_deadline.min(up.usage.idle_until());
 
     // At the end of the stream, Redis drops all that it has not sent. That is only right if a reply may never come.
     let may_hang = client
         .passthrough
         .as_deref()
         .is_some_and(|it| it.may_block || it.is_opaque || it.tail.is_some());
-    if !up.out.is_half_closing()
-        && (client.flow.has_eof() || (may_hang && !up.reader.streams_reply()))
-    {
-        up.out.request_half_close();
-        upstreams.list_for_flush(upstream);
+    let up = &mut upstreams.connections[upstream];
+    let mut patience = CLOSING_TIME_MAX;
+    if !up.out.is_half_closing() {
+        if may_hang && !up.reader.streams_reply() {
+            up.out.request_half_close();
+        } else if client.flow.has_eof() {
+            up.out.defer_half_close();
+            patience = HALF_CLOSE_DELAY;
+        }
     }
+
+    let deadline = up.usage.idle_until().min(upstreams.now + patience);
+    up.usage.set_idle_until(deadline);
+    upstreams.next_deadline = upstreams.next_deadline.min(deadline);
+    upstreams.list_for_flush(upstream);
 }

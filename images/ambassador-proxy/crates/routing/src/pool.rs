@@ -244,9 +244,6 @@ impl Pool {
             Remedy::FlushAll => {
                 "a client has sent flush_all, which is turned off; the pool needs the setting flush_all: true"
             }
-            Remedy::AclUser => {
-                "a client has named an ACL user that the pool does not enforce; it has all permissions of server_user"
-            }
             _ => "rejected a client's request; further ones of this kind show only in the status",
         };
         let pool = &self.plan.conf.name;

@@ -108,6 +108,13 @@ pub(super) const INTENDED: &[IntendedDifference] = &[
         here: "handled by the proxy",
     },
     IntendedDifference {
+        name: "no-password",
+        also_strict: false,
+        what: "`AUTH` in a pool without a password",
+        nutcracker: "returns an error",
+        here: "returns an error that names the remedy",
+    },
+    IntendedDifference {
         name: "new-commands",
         also_strict: false,
         what: "Redis streams, `OBJECT`, `RENAME`, `MSETNX`, `BITOP`, read-only scripts, functions; memcached's `gat`, `gats`, meta commands, `stats`, `verbosity`, `flush_all`",

@@ -15,7 +15,7 @@ fn redis_py_counts_exactly_through_a_long_pause() {
     let server = Server::redis(&[]);
     let address = format!("127.0.0.1:{}", free_port());
     let config = format!(
-        "db:\n  listen: {address}\n  redis: true\n  drop_abandoned_requests: true\n  servers:\n{}",
+        "db:\n  listen: {address}\n  redis: true\n  servers:\n{}",
         server.entry("only")
     );
     let proxy = Proxy::start(&config, &[]);

@@ -50,7 +50,6 @@ services:
   proxy:
     <<: *service
     image: ambassador-proxy:0.1.0
-    command: --close-busy-clients
     volumes: ["./proxy:/etc/ambassador-proxy:ro"]
     depends_on: [redis]
   metrics:

@@ -47,7 +47,7 @@ services:
   proxy:
     <<: *sidecar
     image: ambassador-proxy:0.1.0
-    command: --exit-on-network-loss --close-busy-clients
+    command: --exit-on-network-loss
     volumes: ["./proxy:/etc/ambassador-proxy:ro"]
     depends_on: {pod: *pod, redis: {condition: service_started}}
   metrics:

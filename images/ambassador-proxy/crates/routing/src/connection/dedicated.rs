@@ -164,6 +164,16 @@ impl Upstreams {
     }
 }
 
+/// Whether the server has replied to all requests that a client has passed through.
+pub(crate) fn is_answered(client: &Client, upstreams: &Upstreams) -> bool {
+    let (Some(upstream), Some(state)) = (client.passthrough_upstream(), &client.passthrough) else {
+        return true;
+    };
+    let up = &upstreams.connections[upstream];
+    let has_output = up.out.has_requests();
+    state.owed_replies == 0 && !state.is_opaque && !has_output && !up.reader.streams_reply()
+}
+
 /// Closes all dedicated connections of a client. A blocking command gets no reply.
 pub(crate) fn close_all(client: &mut Client, upstreams: &mut Upstreams) {
     let claims = [client.session.take_blocked(), client.session.take_watch()];
@@ -171,7 +181,13 @@ pub(crate) fn close_all(client: &mut Client, upstreams: &mut Upstreams) {
         upstreams.close_dedicated(claim.upstream);
     }
     close_subscriptions(client, upstreams);
+    let is_answered = is_answered(client, upstreams);
     if let Some(upstream) = (client.passthrough.as_mut()).and_then(|state| state.upstream.take()) {
+        if is_answered {
+            // The side that closes first cannot use its port for a minute. Many clients have many addresses for that,
+            // but the proxy has one, with about 28,000 ports.
+            upstreams.connections[upstream].out.end_with_reset();
+        }
         upstreams.close_dedicated(upstream);
     }
 }

@@ -1,9 +1,9 @@
-//! Drops the held requests of Redis clients that leave during a pause, in pools with `drop_abandoned_requests`.
+//! Drops the held requests of Redis clients that leave during a pause.
 //!
 //! A client that times out sends its request again on a new connection, so executing both would repeat a write. The
 //! end of a stream arrives only after all of its bytes, so the proxy reads these clients during the pause.
 
-use cache_protocol::{Scan, resp};
+use cache_protocol::{Protocol, Scan, resp};
 
 use super::{Core, list_for_flush, list_for_resume};
 use crate::client::Client;
@@ -14,8 +14,8 @@ use crate::table::ClientIndex;
 impl Core {
     /// Whether the requests of this client are held, and are dropped if it leaves.
     pub(super) fn drops_if_abandoned(&mut self, index: ClientIndex) -> bool {
-        let pool = self.upstreams.pool(self.clients[index].pool);
-        self.holds_requests && pool.plan.conf.drop_abandoned_requests
+        let conf = &self.upstreams.pool(self.clients[index].pool).plan.conf;
+        self.holds_requests && conf.protocol == Protocol::Redis && conf.drop_abandoned_requests
     }
 
     /// Applies `drop_abandoned_requests` to the clients that were not read, or had left, before it took effect.

@@ -279,7 +279,7 @@ impl Core {
         client.replies.ending() == CloseState::AfterReplies && !client.flow.has_eof()
     }
 
-    /// Whether a pool has `tcpkeepalive: true`.
+    /// Whether the clients of a pool get keep-alive probes.
     pub fn keeps_alive(&self, pool: PoolIndex) -> bool {
         self.upstreams.pools[pool]
             .as_ref()

@@ -7,7 +7,7 @@ use super::Core;
 use crate::client::Client;
 use crate::client::replies::CloseState;
 use crate::client::session::Session;
-use crate::connection::dedicated::close_all;
+use crate::connection::dedicated::{close_all, is_answered};
 use crate::connection::upstream::Upstream;
 use crate::connection::upstreams::Upstreams;
 use crate::failure::{Failure, is_demotion, is_servers_fault};
@@ -28,6 +28,11 @@ impl Core {
     #[inline]
     pub fn take_half_close(&mut self, upstream: UpstreamIndex) -> bool {
         self.upstreams.connections[upstream].out.take_half_close()
+    }
+
+    /// Whether the worker has to end a closed connection with a reset. The server has nothing left to read or send.
+    pub fn ends_with_reset(&self, upstream: UpstreamIndex) -> bool {
+        self.upstreams.connections[upstream].out.ends_with_reset()
     }
 
     /// Sends `bytes` to the client `id`. Returns how many were used; the others are an incomplete line.
@@ -127,7 +132,7 @@ fn continue_after_reset(client: &mut Client, upstreams: &mut Upstreams, replies:
         .rsplit(|&byte| byte == b'\n')
         .next()
         .unwrap_or_default();
-    if last_line.starts_with(b"-") && passthrough::is_idle(client, upstreams) {
+    if last_line.starts_with(b"-") && is_answered(client, upstreams) {
         // Redis before 6.2 lacks the command.
         return client.flow.release();
     }

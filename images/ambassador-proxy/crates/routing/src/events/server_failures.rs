@@ -8,6 +8,7 @@ use crate::connection::dedicated::disconnect;
 use crate::connection::upstream::{ConnectionState, PendingReply, ReplyTarget, ServerKind};
 use crate::failure::Failure;
 use crate::forward::{fail_by_closing, fail_shared, fail_with};
+use crate::passthrough::CLOSING_TIME_MAX;
 use crate::redis::{command_discovery, continuity};
 use crate::state::request::{ClientId, ExpectedReply};
 use crate::table::{ClientIndex, PoolIndex, ServerIndex, TableIndex, UpstreamIndex};
@@ -266,6 +267,11 @@ impl Core {
         }
         if up.usage.idle_until() <= now && up.usage.owner().is_none() {
             return self.upstreams.close_upstream(upstream);
+        }
+        if up.usage.idle_until() <= now && up.out.has_deferred_half_close() {
+            up.out.request_half_close();
+            up.usage.set_idle_until(now + CLOSING_TIME_MAX);
+            return self.upstreams.list_for_flush(upstream);
         }
         // After a timeout, the state of a dedicated connection is unknown.
         let is_dedicated = up.usage.owner().is_some();

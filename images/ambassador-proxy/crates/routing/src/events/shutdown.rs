@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Core, list_for_flush};
 use crate::client::Client;
 use crate::client::replies::CloseState;
-use crate::connection::dedicated::disconnect;
+use crate::connection::dedicated::{disconnect, is_answered};
 use crate::limits::NEVER;
 use crate::redis::blocking;
 
@@ -39,7 +39,7 @@ impl Core {
             }
 
             if client.passthrough.is_some() {
-                let deadline = if crate::passthrough::is_idle(client, &self.upstreams) {
+                let deadline = if is_answered(client, &self.upstreams) {
                     client.flow.last_input() + idle_time
                 } else if client.replies.output().is_empty() {
                     client.flow.last_input() + wait_time

@@ -19,9 +19,6 @@ use crate::passthrough;
 use crate::pool::PoolPlan;
 use crate::table::{PoolIndex, ServerIndex};
 
-/// A longer user name is truncated in the log and the status.
-const USER_BYTES_SHOWN: usize = 64;
-
 /// An error for the client, encoded in RESP.
 struct ErrorReply(&'static str);
 
@@ -200,7 +197,7 @@ fn note_database(plan: &PoolPlan, number: u64) {
 /// Checks the password of a client, and the user if one is given.
 ///
 /// # Errors
-/// The reply for the client. Where nutcracker has an error, the text is the same.
+/// The reply for the client. In a strict pool, the text is nutcracker's.
 fn authenticate(
     client: &mut Client,
     upstreams: &mut Upstreams,
@@ -208,29 +205,36 @@ fn authenticate(
     password: &[u8],
 ) -> Result<(), ErrorReply> {
     let conf = &upstreams.pool(client.pool).plan.conf;
-    if !conf.requires_password() {
-        if conf.server_password_file.is_some() {
-            let server_user = conf.server_user.as_deref().unwrap_or("default").as_bytes();
-            if let Some(user) = user.filter(|&user| user != server_user && user != b"default") {
-                let request = format!(
-                    "the user {}",
-                    user[..user.len().min(USER_BYTES_SHOWN)].escape_ascii()
-                );
-                note_rejection(client, upstreams, &request, Remedy::AclUser);
-            }
-            // The application may still have the password that it needed without the proxy.
+    let is_named = |name: &Option<String>| {
+        user.is_none_or(|user| user == name.as_deref().unwrap_or("default").as_bytes())
+    };
+    let is_right = if conf.requires_password() {
+        let mut accepted = conf.redis_auth.iter().chain(&conf.client_passwords);
+        accepted.any(|expected| expected.matches(password)) && is_named(&conf.redis_user)
+    } else if conf.server_password_file.is_some() {
+        // The application may still have the password that it needed without the proxy. Any other user would get the
+        // permissions of `server_user` instead of its own.
+        let is_served = is_named(&conf.server_user) || is_named(&None);
+        client.session.set_authenticated(is_served);
+        if is_served {
             return Ok(());
         }
+        note_rejection(client, upstreams, "an ACL user", Remedy::AclUser);
+        return Err(ErrorReply(
+            "-WRONGPASS the proxy logs in as the server_user of its pool, and cannot serve another user\r\n",
+        ));
+    } else if upstreams.pool(client.pool).strict {
         return Err(ErrorReply(
             "-ERR Client sent AUTH, but no password is set\r\n",
         ));
-    }
-    let known_user = match user {
-        None => true,
-        Some(user) => user == conf.redis_user.as_deref().unwrap_or("default").as_bytes(),
+    } else {
+        note_rejection(client, upstreams, "auth", Remedy::Password);
+        // Some libraries go on without a password if they find the words "no password is set".
+        return Err(ErrorReply(
+            "-ERR the proxy cannot forward a client's password, and no password is set in its pool; \
+             set redis_auth or server_password_file in a configuration file\r\n",
+        ));
     };
-    let mut accepted = conf.redis_auth.iter().chain(&conf.client_passwords);
-    let is_right = accepted.any(|expected| expected.matches(password)) && known_user;
     client.session.set_authenticated(is_right);
     if is_right {
         Ok(())

@@ -312,7 +312,7 @@ fn new_secret() -> Result<()> {
             it.edit(
                 POOLS,
                 "  redis: true\n",
-                "  redis: true\n  server_password_file: password\n",
+                "  redis: true\n  server_password_file: password\n  open_to_network: true\n",
             )?;
             let journal = start(it)?;
 

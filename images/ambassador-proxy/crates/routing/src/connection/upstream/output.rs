@@ -9,6 +9,8 @@ use crate::memory::buffer::Buffer;
 enum HalfClose {
     #[default]
     No,
+    /// Only if the server stays silent for a while.
+    AfterSilence,
     AfterOutput,
     Done,
 }
@@ -26,6 +28,8 @@ pub(crate) struct Output {
     half_close: HalfClose,
     /// Whether the server has a reason to close the connection: `QUIT` or a half-close.
     expects_close: bool,
+    /// Whether the connection ends with a reset.
+    resets: bool,
 }
 
 impl Output {
@@ -138,7 +142,23 @@ impl Output {
     }
 
     pub(crate) fn is_half_closing(&self) -> bool {
-        self.half_close != HalfClose::No
+        matches!(self.half_close, HalfClose::AfterOutput | HalfClose::Done)
+    }
+
+    pub(crate) fn defer_half_close(&mut self) {
+        self.half_close = HalfClose::AfterSilence;
+    }
+
+    pub(crate) fn has_deferred_half_close(&self) -> bool {
+        self.half_close == HalfClose::AfterSilence
+    }
+
+    pub(crate) fn end_with_reset(&mut self) {
+        self.resets = true;
+    }
+
+    pub(crate) fn ends_with_reset(&self) -> bool {
+        self.resets
     }
 
     /// Ends the stream after the last byte.

@@ -54,7 +54,7 @@ fn set(pool: &mut PoolConfig, key: &str, value: &str) {
         }
         ("compat", "strict") => pool.compat = Compat::Strict,
         ("disconnect_on_server_loss", "true") => pool.disconnect_on_server_loss = true,
-        ("drop_abandoned_requests", "true") => pool.drop_abandoned_requests = true,
+        ("drop_abandoned_requests", "false") => pool.drop_abandoned_requests = false,
         ("eject_mode", "fail_fast") => pool.eject_mode = EjectMode::FailFast,
         ("keyspace_commands", _) => pool.keyspace_commands = value.parse().unwrap(),
         ("miss_on_read_error", "true") => pool.miss_on_read_error = true,
