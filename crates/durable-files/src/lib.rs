@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+mod database;
 mod temporary;
 
 use std::fs::{self, File};
@@ -10,6 +11,7 @@ use std::path::Path;
 
 use rustix::io::Errno;
 
+pub use self::database::discard_unfinished_database;
 pub use self::temporary::create_temporary;
 
 /// Syncs `file`, renames it from `temporary` to `path`, closes it, and syncs the directory.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -131,7 +131,7 @@ impl Disk {
         self.open = None;
 
         let database = open_file(&state.path.join(DATABASE_FILE))?;
-        discard_unfinished(&database)?;
+        durable_files::discard_unfinished_database(&database)?;
         let log = open_file(&state.path.join(LOG_FILE))?;
         let database = FileBackend::new(database);
         self.open = Self::over(database, FileBackend::new(log), LOG_BYTES_MAX)?.open;
@@ -322,18 +322,6 @@ fn begin(database: &Database) -> Result<WriteTransaction> {
     // Without this, the next start after a crash reads the whole file.
     transaction.set_quick_repair(true);
     Ok(transaction)
-}
-
-/// Empties a database whose creation was interrupted. redb writes the first bytes of a new file last, and never
-/// opens a file without them.
-fn discard_unfinished(database: &File) -> io::Result<()> {
-    let mut first_bytes = [0; 8];
-    let length = database.read_at(&mut first_bytes, 0)?;
-    let is_unfinished = length > 0 && first_bytes == [0; 8];
-    if is_unfinished {
-        database.set_len(0)?;
-    }
-    Ok(())
 }
 
 /// Opens a file that only its owner may read. Creates the file if it is missing.

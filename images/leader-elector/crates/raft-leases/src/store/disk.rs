@@ -8,6 +8,8 @@
 mod tests;
 
 use std::fs::{DirBuilder, File, OpenOptions};
+use std::io::ErrorKind;
+use std::ops::Bound::Unbounded;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -16,7 +18,7 @@ use raft::eraftpb::HardState;
 use redb::backends::FileBackend;
 use redb::{
     Builder, Database, DatabaseError, Durability, ReadableDatabase, ReadableTable, StorageBackend,
-    Table, TableDefinition, WriteTransaction,
+    StorageError, Table, TableDefinition, WriteTransaction,
 };
 
 use super::{Extent, SavedState, Store, Write};
@@ -31,6 +33,10 @@ const FORMAT: &[u8] = &[1];
 /// Size of the page cache. The file is hardly read after the start, and the pages that the next
 /// write needs are the last ones.
 const CACHE_BYTES: usize = 1024 * 1024;
+
+/// The file may hold votes, so only the user can decide that the group does without them.
+const DAMAGED: &str = "state.redb is damaged; move the file away and start this member again, so that it joins \
+                       its group as a new member; a lone member must first stay stopped for one TTL";
 
 const META: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("meta");
 const SNAPSHOT: TableDefinition<'static, (), &[u8]> = TableDefinition::new("snapshot");
@@ -75,7 +81,18 @@ impl DiskStore {
             .truncate(false)
             .mode(0o600);
         let file = options.open(directory.join(FILE)).with_context(context)?;
-        let store = Self::with_backend(FileBackend::new(file)).with_context(context)?;
+        let backend = FileBackend::new(file.try_clone().with_context(context)?);
+        // A process that is still creating the file has locked a part of it.
+        if backend
+            .try_lock_range(Unbounded, Unbounded)
+            .is_ok_and(|has_lock| has_lock)
+        {
+            durable_files::discard_unfinished_database(&file).with_context(context)?;
+            backend
+                .unlock_range(Unbounded, Unbounded)
+                .with_context(context)?;
+        }
+        let store = Self::with_backend(backend).with_context(context)?;
         // After a crash, a new file is found only if its directory was synced too.
         File::open(directory)
             .and_then(|directory| directory.sync_all())
@@ -91,10 +108,13 @@ impl DiskStore {
             Err(DatabaseError::DatabaseAlreadyOpen) => bail!(
                 "another process is using the data directory; give each member a --data-dir of its own"
             ),
+            Err(DatabaseError::Storage(error)) if is_damage(&error) => {
+                return Err(error).context(DAMAGED);
+            }
             Err(error) => return Err(error.into()),
         };
         check_format(&database)?;
-        let saved_state = read(&database)?;
+        let saved_state = read(&database).context(DAMAGED)?;
         let extent = Extent::of(&saved_state);
         Ok(Self {
             database,
@@ -222,6 +242,18 @@ impl Drop for DiskStore {
                 "saving the last commit index failed; the next start takes longer"
             );
         }
+    }
+}
+
+fn is_damage(error: &StorageError) -> bool {
+    match error {
+        StorageError::Io(error) => {
+            matches!(
+                error.kind(),
+                ErrorKind::InvalidData | ErrorKind::UnexpectedEof
+            )
+        }
+        error => matches!(error, StorageError::Corrupted(_)),
     }
 }
 

@@ -21,7 +21,7 @@ struct FullDisk {
 impl FullDisk {
     fn take(&self, bytes: u64) -> io::Result<()> {
         let left = self.left.load(Ordering::Relaxed);
-        let rest = left.checked_sub(bytes).ok_or(io::ErrorKind::StorageFull)?;
+        let rest = left.checked_sub(bytes).ok_or(ErrorKind::StorageFull)?;
         self.left.store(rest, Ordering::Relaxed);
         Ok(())
     }
@@ -130,6 +130,46 @@ fn a_damaged_file_is_refused() {
     std::fs::write(directory.path().join(FILE), vec![b'x'; 4096]).unwrap();
     assert!(DiskStore::open(directory.path()).is_err());
     assert!(DiskStore::open(&directory.path().join(FILE)).is_err());
+}
+
+#[test]
+fn a_file_whose_creation_was_interrupted_is_created_again() {
+    // redb sets the length, and then writes the header without its first bytes.
+    for header_bytes in [0, 300] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut bytes = vec![0; 1 << 20];
+        bytes[9..9 + header_bytes].fill(1);
+        std::fs::write(directory.path().join(FILE), bytes).unwrap();
+        let store = DiskStore::open(directory.path()).unwrap();
+        assert_eq!(store.load().unwrap(), SavedState::default());
+    }
+}
+
+#[test]
+fn a_damaged_file_with_votes_stays_and_its_error_names_the_remedy() {
+    let damages: [fn(&mut Vec<u8>); 3] = [
+        |bytes| bytes[..8].fill(0),
+        |bytes| bytes[..4096].fill(0),
+        |bytes| bytes.truncate(4096),
+    ];
+    for damage in damages {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE);
+        DiskStore::open(directory.path())
+            .unwrap()
+            .save(&write(1))
+            .unwrap();
+        let mut bytes = std::fs::read(&path).unwrap();
+        damage(&mut bytes);
+        std::fs::write(&path, &bytes).unwrap();
+
+        let error = format!("{:#}", DiskStore::open(directory.path()).unwrap_err());
+        assert!(error.contains("move the file away"), "{error}");
+        assert!(
+            std::fs::read(&path).unwrap() == bytes,
+            "the file has changed"
+        );
+    }
 }
 
 #[test]
