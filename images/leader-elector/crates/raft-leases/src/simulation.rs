@@ -4,8 +4,8 @@
 //! Machines have clocks of different speeds and disks that are slow and lose data. Processes crash at any point or are
 //! paused. The network delays, loses, repeats and reorders frames, and is cut in every way. Applications acquire,
 //! renew, resign, die, and repeat requests that got no response. An operator transfers leases to other candidates, and
-//! Kubernetes rolls out, scales and evicts pods. The simulation drives [`Replica`](crate::replica::Replica) as the
-//! driver does. There are no threads, no sleeps and no other random numbers.
+//! stops, drains and pauses sidecars. Kubernetes rolls out, scales and evicts pods. The simulation drives
+//! [`Replica`](crate::replica::Replica) as the driver does. There are no threads, no sleeps and no other random numbers.
 //!
 //! The simulation knows the true time, which no clock in it shows, and checks these promises:
 //!
@@ -28,6 +28,7 @@ mod observations;
 mod pods;
 mod quiescence;
 mod rng;
+mod stop;
 #[cfg(test)]
 mod tests;
 mod trace;
@@ -53,6 +54,7 @@ use node::{Input, Node};
 pub use pods::PodChanges;
 use pods::{Controller, Pod};
 use rng::Rng;
+pub use stop::Stops;
 use trace::Trace;
 pub use transfer::Transfers;
 
@@ -75,6 +77,8 @@ pub struct Setup {
     pub pods: PodChanges,
     /// Whether and how leases are transferred.
     pub transfers: Transfers,
+    /// Whether and how sidecars stop, drain and pause.
+    pub stops: Stops,
     /// Wall clock at the beginning, in seconds.
     pub wall_seconds: u64,
     /// Known mistakes of the replicas, which the simulation should find.
@@ -94,6 +98,8 @@ pub struct Summary {
     pub grants: u64,
     /// Number of transfers whose successor got the lease.
     pub transfers: u64,
+    /// Number of valid leases whose sidecar was stopped, drained or paused.
+    pub withdrawals: u64,
     /// Number of commands that got a result.
     pub commands: u64,
     /// Number of refused requests.
@@ -166,6 +172,11 @@ enum Event {
     HandOver {
         client: usize,
         session: Session,
+        epoch: u64,
+    },
+    RequestStop,
+    Exit {
+        node: usize,
         epoch: u64,
     },
     ControlPods,
@@ -241,6 +252,7 @@ impl Setup {
             churn: false,
             pods: PodChanges::Never,
             transfers: Transfers::AtDeadline,
+            stops: Stops::AwaitExpiry,
             wall_seconds: 1_700_000_000,
             bugs: InjectedBugs::default(),
             deadline_after_send: false,
@@ -380,6 +392,9 @@ impl World {
         if self.setup.transfers != Transfers::Never {
             self.schedule(3 * SECOND, Event::RequestTransfer);
         }
+        if self.setup.stops != Stops::Never {
+            self.schedule(3 * SECOND, Event::RequestStop);
+        }
         while let Some(((at, _), event)) = self.events.pop_first() {
             self.now = at;
             self.handle_event(event);
@@ -447,6 +462,8 @@ impl World {
                 session,
                 epoch,
             } => self.hand_over(client, session, epoch),
+            Event::RequestStop => self.request_stop(),
+            Event::Exit { node, epoch } => self.exit(node, epoch),
             Event::ControlPods => self.control_pods(),
             Event::Fault => self.fault(),
             Event::Heal => {

@@ -78,6 +78,10 @@ impl Client {
         self.state == State::Holding && local < self.deadline
     }
 
+    pub(super) fn ttl(&self) -> Duration {
+        self.request.as_ref().map_or(Duration::ZERO, |it| it.ttl)
+    }
+
     /// The session that the group knows.
     pub(super) fn session(&self) -> Option<Session> {
         self.sessions.last().copied()
@@ -148,6 +152,13 @@ impl World {
                 let resign_permille = if is_expired { 500 } else { 120 };
                 if (is_expired || !self.have_faults_ended) && self.rng.permille(resign_permille) {
                     return self.abandon(client);
+                }
+                if self.is_withdrawn(client) {
+                    // The renewal is refused. Only some applications resign then.
+                    if self.rng.permille(300) {
+                        return self.abandon(client);
+                    }
+                    return self.wake_within(client, 100 * MS, 500 * MS);
                 }
                 self.renew(client, self.clients[client].token);
             }
@@ -348,10 +359,7 @@ impl World {
             State::Acquiring => {
                 candidate.state = State::Queued;
                 use_session(candidate, session);
-                let ttl = candidate
-                    .request
-                    .as_ref()
-                    .map_or(Duration::ZERO, |it| it.ttl);
+                let ttl = candidate.ttl();
                 self.wake_after(client, ttl / 3);
             }
             _ => {}

@@ -5,7 +5,7 @@
 
 use testing::rng::amount;
 
-use super::{PodChanges, Setup, Summary, Transfers, run};
+use super::{PodChanges, Setup, Stops, Summary, Transfers, run};
 use crate::FencingToken;
 use crate::election::TableBugs;
 use crate::replica::InjectedBugs;
@@ -47,7 +47,9 @@ fn seeds(name: &str, setup: Setup, percent: u64) {
     assert!(total.grants >= 5 * count && total.commands >= 50 * count && total.reads >= 30 * count);
     assert!(total.snapshots >= count && total.faults >= 5 * count);
     match setup.pods {
-        PodChanges::Never => assert!(total.transfers >= count / 2),
+        PodChanges::Never => {
+            assert!(total.transfers >= count / 2 && total.withdrawals >= count / 2)
+        }
         _ => assert!(total.stopped_pods >= 3 * count),
     }
 }
@@ -55,6 +57,7 @@ fn seeds(name: &str, setup: Setup, percent: u64) {
 fn add(total: &mut Summary, one: Summary) {
     total.grants += one.grants;
     total.transfers += one.transfers;
+    total.withdrawals += one.withdrawals;
     total.commands += one.commands;
     total.dropped += one.dropped;
     total.reads += one.reads;
@@ -90,6 +93,7 @@ fn membership_changes_keep_all_invariants() {
 fn with_pods(pods: PodChanges) -> Setup {
     Setup {
         pods,
+        stops: Stops::Never,
         ..Setup::of(3)
     }
 }
@@ -115,10 +119,11 @@ fn a_vote_that_is_taken_without_a_majority_is_found() {
     is_found(1, with_pods(PodChanges::WithoutMajority), &words);
 }
 
-/// Transfers change all later events of a seed, so a seed that was chosen without them runs without them.
+/// Transfers and stops change all later events of a seed, so a seed that was chosen without them runs without them.
 fn without_transfers(setup: Setup) -> Setup {
     Setup {
         transfers: Transfers::Never,
+        stops: Stops::Never,
         ..setup
     }
 }
@@ -278,4 +283,13 @@ fn a_transfer_before_the_deadline_of_the_old_leader_is_found() {
         };
         is_found(1, setup, &["both lead"]);
     }
+}
+
+#[test]
+fn a_release_while_the_application_relies_on_its_lease_is_found() {
+    let setup = Setup {
+        stops: Stops::ReleaseAtOnce,
+        ..without_transfers(Setup::of(3))
+    };
+    is_found(1, setup, &["both lead"]);
 }

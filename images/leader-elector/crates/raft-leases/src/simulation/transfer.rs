@@ -28,7 +28,8 @@ pub enum Transfers {
 /// A transfer of the lease of a client.
 #[derive(Debug)]
 pub(super) struct Transfer {
-    successor: Arc<str>,
+    /// `None` if the sidecar gives the lease up because it stops.
+    successor: Option<Arc<str>>,
     session: Session,
     /// The process of the sidecar that carries out the transfer.
     epoch: u64,
@@ -53,8 +54,12 @@ impl World {
         let client = leaders[self.rng.index(leaders.len())];
         let candidate = self.rng.index(self.clients.len());
         let successor = Arc::clone(&self.clients[candidate].holder);
-        if self.successor_of(client).is_none() && self.sees_waiting(client, &successor) {
-            self.begin_transfer(client, successor);
+        if self.hand_over_of(client).is_none() && self.sees_waiting(client, &successor) {
+            let wait = match self.setup.transfers {
+                Transfers::AtOnce => Duration::ZERO,
+                _ => self.clients[client].deadline.since(self.local(client)),
+            };
+            self.begin_hand_over(client, Some(successor), wait);
         }
     }
 
@@ -67,17 +72,19 @@ impl World {
         replica.is_some_and(|replica| replica.table().is_waiting(election, candidate))
     }
 
-    fn begin_transfer(&mut self, client: usize, successor: Arc<str>) {
+    /// Fixes the deadline of a client, and lets its sidecar resign after `wait`.
+    pub(super) fn begin_hand_over(
+        &mut self,
+        client: usize,
+        successor: Option<Arc<str>>,
+        wait: Duration,
+    ) {
         let holder = &self.clients[client];
         let Some(session) = holder.session() else {
             return;
         };
         let node = holder.node;
         let token = holder.token;
-        let wait = match self.setup.transfers {
-            Transfers::AtOnce => Duration::ZERO,
-            _ => holder.deadline.since(self.local(client)),
-        };
         self.trace.note(
             self.now,
             TraceEvent::Transfer {
@@ -116,30 +123,36 @@ impl World {
         }
 
         transfer.is_resignation_sent = true;
-        self.successors
-            .insert(holder.election, Arc::clone(&transfer.successor));
+        if let Some(successor) = &transfer.successor {
+            self.successors
+                .insert(holder.election, Arc::clone(successor));
+        }
         let resignation = Command::Resign {
             election: Arc::clone(&self.elections[holder.election]),
             session,
             token: holder.token,
-            successor: Some(Arc::clone(&transfer.successor)),
+            successor: transfer.successor.clone(),
         };
         self.send_request(client, session, resignation);
     }
 
-    /// The successor of a client whose lease is being transferred. A sidecar that restarts forgets a
-    /// transfer that still waits, and its application goes on renewing.
+    /// The successor of a client whose lease is being transferred.
     pub(super) fn successor_of(&self, client: usize) -> Option<Arc<str>> {
+        self.hand_over_of(client)?.successor.clone()
+    }
+
+    /// A sidecar that restarts forgets a transfer that still waits, and its application goes on renewing.
+    pub(super) fn hand_over_of(&self, client: usize) -> Option<&Transfer> {
         let holder = &self.clients[client];
         let transfer = holder.transfer.as_ref()?;
         let is_forgotten =
             transfer.epoch != self.nodes[holder.node].epoch && !transfer.is_resignation_sent;
-        (!is_forgotten).then(|| Arc::clone(&transfer.successor))
+        (!is_forgotten).then_some(transfer)
     }
 
     /// Whether a transfer keeps renewals from moving the deadline of a client.
     pub(super) fn is_deadline_fixed(&self, client: usize) -> bool {
-        self.setup.transfers != Transfers::WithMovingDeadline && self.successor_of(client).is_some()
+        self.setup.transfers != Transfers::WithMovingDeadline && self.hand_over_of(client).is_some()
     }
 
     /// Counts a new lease if a transfer has chosen its holder.
