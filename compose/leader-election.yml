@@ -38,10 +38,8 @@ x-leader-elector: &leader-elector
   extends: {file: sidecars/leader-elector.yml, service: leader-elector}
   environment:
     LEADER_ELECTOR_ELECTION: work
-    # A short lease, for a quick demonstration. Use 15s or more, which outlasts a stall.
+    # A short lease, for a quick demonstration. The default of 15s outlasts a stall.
     LEADER_ELECTOR_TTL: 3s
-    # A sidecar that is stopped alone keeps the lease until its application has stopped leading.
-    LEADER_ELECTOR_AWAIT_RESIGN: "true"
     LEADER_ELECTOR_PEERS: app-0=pod-0:4041,app-1=pod-1:4041,app-2=pod-2:4041
     LEADER_ELECTOR_PEER_SECRET_FILE: /etc/leader-elector/peer-secret
     # The containers are healthy only when a majority of the leader-electors is connected.

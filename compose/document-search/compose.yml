@@ -27,7 +27,6 @@ x-elector: &elector
   environment:
     LEADER_ELECTOR_PEERS: report-0=pod-0:4041,report-1=pod-1:4041,witness=witness:4041
     LEADER_ELECTOR_PEER_SECRET_FILE: /config/peer-secret
-    LEADER_ELECTOR_TTL: 15s
 
 services:
   # These three copy their binaries into the volume `tools`, and exit.

@@ -246,7 +246,7 @@ impl Member {
             return format!(
                 "--id {name} --peers {all} --peer-listen {peers} --http {api} --probe-addr {probe} \
                  --admin-addr {admin} --storage disk --data-dir {name} \
-                 --peer-secret-file peer-secret"
+                 --peer-secret-file peer-secret --ttl 5s"
             );
         }
         format!(

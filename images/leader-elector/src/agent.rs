@@ -79,7 +79,7 @@ pub struct AgentConfig {
     pub stop_margin: Duration,
     /// Whether this sidecar has no application, and so never holds a lease.
     pub witness: bool,
-    /// Whether leases have `await_resign`, unless the application sends another value.
+    /// Whether the sidecar also waits for the resignation of leases that it renews itself.
     pub await_resign: bool,
 }
 
@@ -238,7 +238,7 @@ impl Agent {
     /// The backend refuses the request or does not respond. Except for [`Failure::Lost`], the lease continues until its
     /// deadline. A witness always gets [`Failure::Invalid`].
     pub async fn renew(self: &Arc<Self>, claim: Claim<'_>) -> Result<HeldLease, Failure> {
-        if self.config.await_resign && self.awaited_resignations.fencing_token(claim).is_some() {
+        if self.awaited_resignations.fencing_token(claim).is_some() {
             return Err(Failure::Lost(None));
         }
         self.may_lead()?;

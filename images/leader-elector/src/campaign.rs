@@ -139,6 +139,8 @@ impl Candidate {
         let now = Boottime::now();
         match result {
             Ok(held_lease) => {
+                self.agent
+                    .note_renewal_by_sidecar(&self.election, &held_lease);
                 self.held_lease = Some(held_lease);
                 self.logged_reasons.clear();
                 self.campaign.elected(now, now);
@@ -170,6 +172,8 @@ impl Candidate {
         let now = Boottime::now();
         match result {
             Ok(held_lease) => {
+                self.agent
+                    .note_renewal_by_sidecar(&self.election, &held_lease);
                 self.held_lease = Some(held_lease);
                 self.logged_reasons.clear();
                 self.campaign.elected(sent_at, now);

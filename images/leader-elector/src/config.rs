@@ -198,10 +198,10 @@ impl Flags<'_> {
 
     /// The flag that sets the time to live of leases, and its value.
     fn ttl(&self) -> (&'static str, Duration) {
-        let is_kubernetes = self.args.backend == BackendKind::Kubernetes;
-        match self.args.kubernetes_default_ttl {
-            Some(ttl) if is_kubernetes && !self.is_set("ttl") => ("kubernetes-default-ttl", ttl),
-            _ => ("ttl", self.args.ttl),
+        if self.args.backend == BackendKind::Kubernetes && !self.is_set("ttl") {
+            ("kubernetes-default-ttl", self.args.kubernetes_default_ttl)
+        } else {
+            ("ttl", self.args.ttl)
         }
     }
 

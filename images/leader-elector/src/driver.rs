@@ -3,7 +3,6 @@
 //! Each turn takes everything that has arrived since the last one. So all requests that waited for
 //! the disk share one log entry and one transaction (group commit).
 
-pub(crate) mod admission;
 mod bootstrap;
 mod fence;
 mod pods;
@@ -159,6 +158,8 @@ pub struct Driver {
     last_removal: Boottime,
     /// When this member last looked for callers that have stopped waiting.
     last_cleanup: Boottime,
+    /// Whether this member has no peer port.
+    requires_solitude: bool,
 }
 
 // === impl Mailbox ===
@@ -233,6 +234,7 @@ impl Driver {
             sent_hello: hello.clone(),
             hello,
             bootstrap: Bootstrap::new(bootstrap_delay),
+            requires_solitude: false,
             fence: Fence::new(fencing_delay),
             recovery: Recovery::default(),
             replica: None,
@@ -291,9 +293,6 @@ impl Driver {
             self.shared.set_known(now, known.clone());
             // Even a short disagreement must restart the delay of a bootstrap.
             self.find_group()?;
-        }
-        if matches!(&input, Input::Frame { frame, .. } if !self.admits(frame)) {
-            return Ok(());
         }
         let Some(replica) = &mut self.replica else {
             // The closed channel tells the caller that the command was not carried out.
@@ -388,8 +387,30 @@ impl Driver {
             }
         }
         self.forget_abandoned_requests();
-        self.update_admission();
+        self.check_solitude()?;
         self.publish_status();
+        Ok(())
+    }
+
+    /// Lets the driver end as soon as its log names another member, which could not reach this one.
+    pub fn require_solitude(&mut self) {
+        self.requires_solitude = true;
+    }
+
+    fn check_solitude(&self) -> anyhow::Result<()> {
+        let replica = self.replica.as_ref().filter(|_| self.requires_solitude);
+        let Some(status) = replica.map(Replica::status) else {
+            return Ok(());
+        };
+        // A sole voter applies the end of its log, which may remove a learner, only when it leads.
+        let is_current = status.leads || status.voters != [self.identity.id];
+        if is_current && status.members.len() > 1 {
+            anyhow::bail!(
+                "the data directory belongs to a group with other members, which this member does not admit \
+                 without authentication; give all members --peer-secret-file, or --peer-cert, --peer-key and \
+                 --peer-ca, or --insecure-peers"
+            );
+        }
         Ok(())
     }
 

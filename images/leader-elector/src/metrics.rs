@@ -21,8 +21,8 @@ pub(crate) struct GroupParts {
     pub shared: Arc<Shared>,
     /// Counters of the peer port.
     pub counters: Arc<Counters>,
-    /// Address of the peer port.
-    pub listen: String,
+    /// Address of the peer port, if there is one.
+    pub listen: Option<String>,
 }
 
 /// The parts of a sidecar that have metrics.
@@ -73,7 +73,7 @@ fn parts_without_values() -> Parts {
     let group = Some(GroupParts {
         shared,
         counters: Arc::default(),
-        listen: String::new(),
+        listen: Some(String::new()),
     });
     Parts {
         agent,
@@ -335,7 +335,9 @@ impl TrafficSource for Parts {
             errors: value(&api.failed),
             ..listener("api", &self.http)
         }];
-        if let Some(group) = &self.group {
+        if let Some(group) = &self.group
+            && let Some(listen) = &group.listen
+        {
             let counters = &group.counters;
             let refusals = Refused::ALL.map(|reason| counters.refused(reason));
             all.push(Traffic {
@@ -344,7 +346,7 @@ impl TrafficSource for Parts {
                 bytes_in: value(&counters.bytes_in),
                 messages_in: value(&counters.frames_in),
                 errors: refusals.iter().sum(),
-                ..listener("peers", &group.listen)
+                ..listener("peers", listen)
             });
             all.push(Traffic {
                 kind: TrafficKind::Upstream,

@@ -75,26 +75,29 @@ pub(crate) trait Inbox: Send + Sync {
 /// The peer port and all connections, which exist while [`Transport::run`] is polled.
 pub(crate) struct Transport {
     shared: Arc<Shared>,
-    listener: Listener,
+    listener: Option<Listener>,
 }
 
 // === impl Transport ===
 
 impl Transport {
-    /// Opens the peer port. Connections begin with [`Transport::run`].
+    /// Opens the peer port, if there is one. Connections begin with [`Transport::run`].
     ///
     /// # Errors
     /// The address cannot be used, or the certificates cannot be read.
     pub(crate) async fn bind(
-        listen: SocketAddr,
+        listen: Option<SocketAddr>,
         auth: PeerAuth,
         hello: Hello,
         inbox: Arc<dyn Inbox>,
     ) -> anyhow::Result<Self> {
         let credentials = Credentials::read(auth)?;
-        let listener = bind_address(listen)
-            .and_then(|socket| Listener::new("peers", socket, CONNECTIONS_MAX))
-            .with_context(|| format!("listening on the peer port {listen} failed"))?;
+        let bind = |listen| {
+            bind_address(listen)
+                .and_then(|socket| Listener::new("peers", socket, CONNECTIONS_MAX))
+                .with_context(|| format!("listening on the peer port {listen} failed"))
+        };
+        let listener = listen.map(bind).transpose()?;
         let mut process = handshake::Process::default();
         getrandom::fill(&mut process)
             .context("getting random bytes from the kernel (getrandom) failed")?;
@@ -106,8 +109,8 @@ impl Transport {
 
     /// Address of the peer port.
     #[must_use]
-    pub(crate) fn addr(&self) -> SocketAddr {
-        self.listener.addr()
+    pub(crate) fn addr(&self) -> Option<SocketAddr> {
+        self.listener.as_ref().map(Listener::addr)
     }
 
     /// Sends frames, and changes the hello of this member.
@@ -134,6 +137,10 @@ impl Transport {
     /// connections.
     pub(crate) async fn run(self, mut targets: watch::Receiver<Vec<Target>>) {
         let Self { shared, listener } = self;
+        let Some(listener) = listener else {
+            // A member without a peer port connects to no other one either.
+            return std::future::pending().await;
+        };
         let mut tasks = JoinSet::new();
         let mut dials: HashMap<String, AbortHandle> = HashMap::new();
         let shared_of_listener = Arc::clone(&shared);

@@ -15,7 +15,6 @@ spec:
           restartPolicy: Always
           env:
             - {name: LEADER_ELECTOR_BACKEND, value: kubernetes}
-            - {name: LEADER_ELECTOR_KUBERNETES_DEFAULT_TTL, value: 30s}
             - name: LEADER_ELECTOR_ELECTION
               valueFrom: {fieldRef: {fieldPath: "metadata.annotations['container-patterns/election']"}}
             - name: POD_NAME

@@ -43,7 +43,6 @@ spec:
             "name": dyn("leader-elector"),
             "env": dyn([
               dyn({"name": "LEADER_ELECTOR_BACKEND", "value": "kubernetes"}),
-              dyn({"name": "LEADER_ELECTOR_KUBERNETES_DEFAULT_TTL", "value": "30s"}),
               dyn({
                 "name": dyn("LEADER_ELECTOR_ELECTION"),
                 "valueFrom": dyn({"fieldRef": {"fieldPath": "metadata.annotations['container-patterns/election']"}})

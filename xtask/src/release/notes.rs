@@ -19,7 +19,7 @@ fn how_to_use(version: &str, registry: Option<&str>) -> String {
 ## Try it
 
 ```sh
-docker run --rm -d --name leader --network host {prefix}leader-elector:{version} --backend single
+docker run --rm -d --name leader --network host {prefix}leader-elector:{version} --id a --peers a=localhost:4041
 curl --retry 10 --retry-all-errors --silent -X POST localhost:4040/becomeLeader
 ```
 

@@ -101,7 +101,12 @@ impl Agent {
             Err(failure) => Err(failure),
         };
         match &held_lease {
-            Ok(_) => self.acquire_log.note_success(&election),
+            Ok(held_lease) => {
+                self.acquire_log.note_success(&election);
+                if candidacy.bound {
+                    self.note_renewal_by_sidecar(&election, held_lease);
+                }
+            }
             Err(failure) => self.acquire_log.note_failure(&election, failure),
         }
 

@@ -45,9 +45,8 @@ pub struct Withdrawal {
     pub held_lease: HeldLease,
     /// Whether the approaching end of the lease was announced before.
     pub was_announced: bool,
-    /// Whether the lease must stay until the application has resigned or the deadline has passed. `None` stands for
-    /// the default of the sidecar.
-    pub awaits_resignation: Option<bool>,
+    /// Whether the lease must stay until the application has resigned or the lease has expired.
+    pub awaits_resignation: bool,
 }
 
 /// Effects of a granted or renewed lease.
@@ -98,7 +97,7 @@ struct Entry {
     last_version: Option<u64>,
     /// Whether the approaching end was announced.
     is_announced: bool,
-    /// The value of `await_resign`, if the application has sent one.
+    /// Whether a withdrawal waits for the application. It does unless that was waived.
     awaits_resignation: Option<bool>,
 }
 
@@ -111,6 +110,12 @@ pub fn deadline(since: Boottime, ttl: Duration) -> Boottime {
 // === impl HeldLease ===
 
 impl HeldLease {
+    /// When the whole time to live has passed.
+    #[must_use]
+    pub fn expiry(&self) -> Boottime {
+        self.deadline + self.lease.ttl * (10 - DEADLINE_TENTHS) / 10
+    }
+
     /// Time until the deadline.
     #[must_use]
     pub fn valid_for(&self, now: Boottime) -> Duration {
@@ -217,7 +222,7 @@ impl Leases {
             election: Arc::clone(election),
             held_lease: entry.held_lease.clone(),
             was_announced: std::mem::replace(&mut entry.is_announced, true),
-            awaits_resignation: entry.awaits_resignation,
+            awaits_resignation: entry.awaits_resignation.unwrap_or(true),
         })
     }
 

@@ -1,7 +1,7 @@
-//! Keeps a lease for an application that needs time to stop, which it requests with `await_resign`.
+//! Keeps a lease on which the application may still rely, through a pause, a drain or a shutdown of the sidecar.
 //!
-//! A pause, a drain or a shutdown of the sidecar usually frees a lease at once. Such a lease stays
-//! until its application has resigned or its deadline has passed. `--await-resign` makes that the default.
+//! An application that renews its lease was told how long it may lead, so the lease stays until that application has
+//! resigned or the lease has expired. A lease that the sidecar renews is freed at once, unless `--await-resign` is set.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ impl AwaitedResignations {
 }
 
 impl Agent {
-    /// Promises that this sidecar frees a lease only after a resignation or its deadline.
+    /// Promises that this sidecar frees a lease only after a resignation or its expiry.
     ///
     /// # Errors
     /// [`Failure::Lost`] if this sidecar does not hold the lease, or has begun to release it.
@@ -67,18 +67,27 @@ impl Agent {
         }
     }
 
-    /// Exempts a lease from `--await-resign`.
+    /// Notes that the sidecar renews a lease in place of the application.
+    pub(crate) fn note_renewal_by_sidecar(&self, election: &str, held_lease: &HeldLease) {
+        if !self.config.await_resign {
+            self.waive_resignation(election, held_lease);
+        }
+    }
+
+    /// Lets a withdrawal free a lease at once.
     pub(crate) fn waive_resignation(&self, election: &str, held_lease: &HeldLease) {
         let lease = &held_lease.lease;
         self.leases()
             .waive_resignation(election, lease.session, lease.token);
     }
 
-    /// The session for whose resignation this sidecar waits in an election.
-    pub(crate) fn awaited_session(&self, election: &Arc<str>) -> Option<Session> {
+    /// The lease for whose resignation this sidecar waits in an election.
+    pub(crate) fn awaited_lease(&self, election: &Arc<str>) -> Option<(Session, FencingToken)> {
         let resignations = self.awaited_resignations.0.lock();
-        let (_, session) = resignations.keys().find(|(name, _)| name == election)?;
-        Some(*session)
+        let ((_, session), resignation) = resignations
+            .iter()
+            .find(|((name, _), _)| name == election)?;
+        Some((*session, resignation.fencing_token))
     }
 
     /// Renews a lease with the promise of [`Agent::await_resignation`]. A sidecar that has restarted

@@ -111,19 +111,17 @@ impl Agent {
         let withdrawal = self.leases().withdraw(election, claim.session, claim.token);
         let Some(withdrawal) = withdrawal else { return };
 
-        if withdrawal
-            .awaits_resignation
-            .unwrap_or(self.config.await_resign)
-        {
+        if withdrawal.awaits_resignation {
             let resignation = self.awaited_resignations.expect(claim);
             self.stop_application(&withdrawal).await;
             info!(
                 election = &**election,
                 token = claim.token.0,
-                "keeping the lease until the application resigns or its deadline passes"
+                "keeping the lease until the application resigns or the lease expires"
             );
-            let deadline = sleep_until(withdrawal.held_lease.deadline);
-            resignation.run_until_cancelled(deadline).await;
+            // The application may count its deadline from the response, or on another clock.
+            let expiry = sleep_until(withdrawal.held_lease.expiry());
+            resignation.run_until_cancelled(expiry).await;
         } else {
             self.stop_application(&withdrawal).await;
         }

@@ -213,6 +213,9 @@ impl Api {
             successor = body.successor.map(Arc::from);
             Ok((body.session.0, FencingToken(body.token)))
         })?;
+        if bytes.is_empty() && self.misuse.is_contested(token) {
+            return Err(Problem::contested());
+        }
         let claim = Claim {
             election: &election,
             session,
@@ -372,16 +375,12 @@ impl Api {
         let names_no_election = scope == Scope::Plain;
         let election = self.election(scope);
         if names_no_election && bytes.is_empty() {
-            if let Some(HeldLease { lease, .. }) = self.agent.held_lease(&election) {
-                self.misuse.note_empty_body(&election, lease.session);
-                return Ok((election, lease.session, lease.token));
-            }
-            return match self.agent.awaited_session(&election) {
-                Some(session) if self.agent.config().await_resign => {
-                    Ok((election, session, FencingToken::UNSET))
-                }
-                _ => Err(Problem::no_lease_here()),
+            let (session, token) = match self.agent.held_lease(&election) {
+                Some(HeldLease { lease, .. }) => (lease.session, lease.token),
+                None => (self.agent.awaited_lease(&election)).ok_or_else(Problem::no_lease_here)?,
             };
+            self.misuse.note_empty_body(&election, token);
+            return Ok((election, session, token));
         }
         let (session, token) = read(&election)?;
         Ok((election, session, token))

@@ -120,6 +120,12 @@ impl Problem {
         Self::new(StatusCode::CONFLICT, "not_holder", message)
     }
 
+    pub(super) fn contested() -> Self {
+        let message = "the body is empty, and another process has requested this lease, so it stays until it \
+                       expires; to release it, send the last successful response as the body";
+        Self::new(StatusCode::CONFLICT, "not_holder", message)
+    }
+
     pub(super) fn stale(leader: Option<&Lease>, highest: FencingToken) -> Self {
         let message = "the token does not belong to the current lease, so its sender does not lead";
         let problem = Self::new(StatusCode::CONFLICT, "stale", message).with_leader(leader);

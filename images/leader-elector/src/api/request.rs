@@ -45,7 +45,7 @@ pub struct AcquireBody {
     /// The session of an earlier response, to continue its lease.
     session: Option<SessionText>,
     /// Whether a pause, a drain or a shutdown of the sidecar keeps the lease until the application
-    /// has resigned or its deadline has passed. The default is `--await-resign`.
+    /// has resigned or the lease has expired. The default is true.
     pub await_resign: Option<bool>,
 }
 
@@ -100,7 +100,7 @@ lease_body! {
         /// Name of the election, which must be that of the endpoint.
         election: Option<Box<str>>,
         /// Whether a pause, a drain or a shutdown of the sidecar keeps the lease until the application
-        /// has resigned or its deadline has passed. The default is `--await-resign`.
+        /// has resigned or the lease has expired. The default is true.
         pub await_resign: Option<bool>,
     }
 }

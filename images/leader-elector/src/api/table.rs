@@ -204,7 +204,7 @@ pub(super) const CALLS: &[Row] = &[
         access: Access::Token,
         handler: Handler::Plain(|| Call::Resign(Scope::Plain)),
         with: "LEASE",
-        success: "`resign` for the first `--election`; an empty body is safe only with one process for each sidecar",
+        success: "`resign` for the first `--election`; an empty body releases nothing after a refused `/becomeLeader`",
         otherwise: "as for `resign`",
     },
     Row {

@@ -9,14 +9,14 @@ use raft_leases::bootstrap::{FencingState, Hello, KnownPeers, PodState, fencing_
 use raft_leases::replica::Options;
 use raft_leases::store::{DiskStore, MemoryStore, Store};
 use raft_leases::wire::Frame;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::status;
 use super::work::Member;
 use crate::backend::raft::Raft;
-use crate::config::{Config, PeerAuth, RaftConfig};
+use crate::config::{Config, RaftConfig};
 use crate::discovery::Discovery;
-use crate::driver::{self, Driver, Input, Mailbox, Peers, Shared, admission};
+use crate::driver::{self, Driver, Input, Mailbox, Peers, Shared};
 use crate::metrics::GroupParts;
 use crate::transport::{Inbox, Outbox, Transport};
 
@@ -45,7 +45,10 @@ impl Group {
     /// Opens the store and the peer port.
     pub(super) async fn bind(config: &Config, raft: &RaftConfig) -> anyhow::Result<Self> {
         if raft.insecure_peers {
-            admission::warn_of_missing_authentication();
+            warn!(
+                "members are not authenticated: every process that reaches the peer port can join the group; set \
+                 --peer-secret-file to prevent this"
+            );
         }
         let mut store: Box<dyn Store> = match &raft.data_dir {
             Some(directory) => Box::new(DiskStore::open(directory)?),
@@ -68,25 +71,26 @@ impl Group {
             },
         };
         let frames = Arc::new(mailbox.clone());
-        let transport =
-            Transport::bind(raft.listen, raft.auth.clone(), hello.clone(), frames).await?;
-        let listen = transport.addr();
-        info!(
-            %listen,
-            id = format_args!("{:016x}", identity.id.0),
-            "listening for other members of the group"
-        );
-        if raft.advertise.is_none() {
-            // The other members see the address from which this one connects, and need only the port.
-            hello.advertise = format!(":{}", listen.port()).into();
-            transport.outbox().set_hello(hello.clone());
+        let listen = raft.admits_peers().then_some(raft.listen);
+        let transport = Transport::bind(listen, raft.auth.clone(), hello.clone(), frames).await?;
+        if let Some(listen) = transport.addr() {
+            info!(
+                %listen,
+                id = format_args!("{:016x}", identity.id.0),
+                "listening for other members of the group"
+            );
+            if raft.advertise.is_none() {
+                // The other members see the address from which this one connects, and need only the port.
+                hello.advertise = format!(":{}", listen.port()).into();
+                transport.outbox().set_hello(hello.clone());
+            }
         }
         let options = options(config, raft, identity.id)?;
         let peers = Box::new(transport.outbox());
         let delay = fencing_delay(config.agent.ttl);
         let mut driver = Driver::new(inbox, store, peers, identity, options, hello, delay);
-        if matches!(raft.auth, PeerAuth::None) && !raft.insecure_peers {
-            driver.stay_alone();
+        if !raft.admits_peers() {
+            driver.require_solitude();
         }
         let lists_everyone = raft.discovery.lists_everyone();
         // The mailbox is empty, so it has room. A group of one can then serve its very first request.
@@ -125,7 +129,7 @@ impl Group {
         GroupParts {
             shared: Arc::clone(&self.shared),
             counters: self.transport.counters(),
-            listen: self.transport.addr().to_string(),
+            listen: self.transport.addr().as_ref().map(ToString::to_string),
         }
     }
 

@@ -11,7 +11,7 @@ use raft_leases::Boottime;
 use crate::agent::{Agent, ExecMetadata};
 use crate::api::Api;
 use crate::backend::{MemberStatus, View};
-use crate::driver::{Shared, admission};
+use crate::driver::Shared;
 
 const FULL_BELOW: Threshold = Threshold {
     bytes: 16 * 1024 * 1024,
@@ -66,9 +66,6 @@ pub(super) fn watch_lone_seed(handle: &Handle, shared: Arc<Shared>) {
                          directory, it bootstraps a second group";
             let remedy = "restart this member with all members in --peers, or remove the others";
             facts.report(Level::Warning, "peer list", cause, remedy);
-        }
-        if shared.refuses_a_peer() {
-            facts.report(Level::Warning, "new member", admission::REFUSAL, admission::REMEDY);
         }
     });
 }

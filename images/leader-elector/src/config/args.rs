@@ -24,7 +24,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME")]
     pub id: Option<String>,
 
-    /// Where leases are stored: raft, etcd, kubernetes or single (in-process, for development)
+    /// Where leases are stored: raft, etcd, kubernetes or single (forgets leases at a restart, for tests)
     #[arg(
         long,
         value_name = "BACKEND",
@@ -43,8 +43,8 @@ pub struct Args {
     )]
     pub mode: Mode,
 
-    /// Default time to live of a lease
-    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration::parse)]
+    /// Default time to live of a lease. The kubernetes backend defaults to 30s
+    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = duration::parse)]
     pub ttl: Duration,
 
     /// Priority of this candidate. The highest waiting one gets a free lease
@@ -120,7 +120,7 @@ pub struct Args {
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub stop_margin: Duration,
 
-    /// When stopping or pausing, keep leases until they are resigned or expire
+    /// When stopping or pausing, also keep the leases of auto mode and event streams until they are resigned or expire
     #[arg(long)]
     pub await_resign: bool,
 
@@ -258,8 +258,8 @@ pub struct Args {
     pub etcd_password_file: Option<PathBuf>,
 
     /// Default --ttl for the kubernetes backend, where leases should outlast an API server restart
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    pub kubernetes_default_ttl: Option<Duration>,
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration::parse)]
+    pub kubernetes_default_ttl: Duration,
 
     /// Kubeconfig file with the API server's address and credentials
     #[arg(long, value_name = "FILE")]

@@ -5,8 +5,8 @@ use management::help::{Example, Outline};
 pub(super) const HELP: Outline = Outline {
     examples: &[
         Example {
-            purpose: "Start a single sidecar, for development",
-            arguments: "--backend single --election jobs",
+            purpose: "Start a lone sidecar",
+            arguments: "--id a --peers a=localhost:4041 --data-dir state",
         },
         Example {
             purpose: "Run a program only while this instance is the leader",

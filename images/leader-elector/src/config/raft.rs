@@ -117,6 +117,12 @@ impl RaftConfig {
         self.tick * u32::from(self.election_ticks)
     }
 
+    /// Whether other members may connect.
+    #[must_use]
+    pub fn admits_peers(&self) -> bool {
+        self.insecure_peers || !matches!(self.auth, PeerAuth::None)
+    }
+
     /// Whether the group has only this member.
     #[must_use]
     pub fn is_alone(&self) -> bool {
@@ -318,7 +324,7 @@ fn discovery(flags: &Flags<'_>, id: &Arc<str>) -> Result<DiscoveryConfig, Config
     ];
     if at_most_one(flags, &sources)?.is_none() {
         let message = "the members are unknown: set --peers, --peers-template, --peers-dns or \
-                       --peers-file, or run a single sidecar with --backend single";
+                       --peers-file, or, for a lone sidecar, --id a --peers a=localhost:4041";
         return Err(flags.error("peers", message));
     }
     let require_expect = |flag: &str| match args.expect {

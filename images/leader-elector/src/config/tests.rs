@@ -85,10 +85,10 @@ fn the_default_ttl_for_kubernetes_overrides_neither_the_user_nor_raft() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, "ttl: 5s").unwrap();
     let with_file = format!("{lease} --config {}", file.path().display());
+    let with_flag = format!("{lease} --kubernetes-default-ttl 40s");
 
-    for (flags, seconds) in [(lease, 30), (&with_file, 5), (ALONE, 5)] {
-        let config = config(&format!("{flags} --kubernetes-default-ttl 30s"));
-        assert_eq!(config.agent.ttl.as_secs(), seconds, "{flags}");
+    for (flags, seconds) in [(lease, 30), (&with_flag, 40), (&with_file, 5), (ALONE, 15)] {
+        assert_eq!(config(flags).agent.ttl.as_secs(), seconds, "{flags}");
     }
 }
 
@@ -206,7 +206,7 @@ fn durations_are_checked_against_their_limits_and_each_other() {
     config(&format!("{ALONE} --election-ticks 4"));
     config(&format!("{ALONE} --election-ticks 6"));
     assert_eq!(config(&format!("{ALONE} --ttl 24h")).agent.ttl, TTL_MAX);
-    assert!(error(&format!("{ALONE} --stop-margin 4500ms")).contains("less than 4s500ms"));
+    assert!(error(&format!("{ALONE} --stop-margin 13500ms")).contains("less than 13s500ms"));
     assert!(error(&format!("{ALONE} --tick 1ms")).contains("from 10ms"));
     assert!(error(&format!("{ALONE} --min-voters 4 --max-voters 3")).contains("at most"));
     assert!(error(&format!("{ALONE} --dead-after 500ms")).contains("at least 900ms"));
@@ -230,9 +230,9 @@ fn ticks_that_are_not_set_follow_from_other_flags() {
         long.contains("--ttl: found `1s`, expected from 1s8ms"),
         "{long}"
     );
-    let slow = error(&format!("{ALONE} --tick 1s"));
+    let slow = error(&format!("{ALONE} --tick 2s"));
     assert!(
-        slow.contains("--ttl: found `5s`, expected from 8s"),
+        slow.contains("--ttl: found `15s`, expected from 16s"),
         "{slow}"
     );
 }

@@ -64,7 +64,6 @@ pub struct Shared {
     /// Until when a second group is reported.
     conflict_until: Mutex<Boottime>,
     lacks_spare_seed: AtomicBool,
-    stays_alone: AtomicBool,
     /// Added to all versions, so that they keep growing when this member moves to a group with a shorter log.
     version_offset: AtomicU64,
     /// Number of writes to the store.
@@ -117,16 +116,6 @@ impl Shared {
     /// Whether a member is this one, or has a connection to it.
     pub(crate) fn is_connected(&self, id: MemberId) -> bool {
         id == self.id() || self.known.lock().hellos.contains_key(&id)
-    }
-
-    /// Whether this member admits no other one.
-    pub(crate) fn stays_alone(&self) -> bool {
-        self.stays_alone.load(Ordering::Relaxed)
-    }
-
-    /// Whether a process is connected that this member does not admit.
-    pub(crate) fn refuses_a_peer(&self) -> bool {
-        self.stays_alone() && self.known.lock().hellos.keys().any(|id| *id != self.id())
     }
 
     /// Whether another member is connected but does not respond.
@@ -315,7 +304,6 @@ impl Shared {
             fenced: Mutex::default(),
             conflict_until: Mutex::default(),
             lacks_spare_seed: AtomicBool::new(false),
-            stays_alone: AtomicBool::new(false),
             version_offset: AtomicU64::new(0),
             saves: AtomicU64::new(0),
             saves_nanos: AtomicU64::new(0),
@@ -335,10 +323,6 @@ impl Shared {
 
     pub(super) fn note_conflict(&self, now: Boottime) {
         *self.conflict_until.lock() = now + CONFLICT_REPORT_TIME;
-    }
-
-    pub(super) fn set_stays_alone(&self, stays_alone: bool) {
-        self.stays_alone.store(stays_alone, Ordering::Relaxed);
     }
 
     pub(super) fn set_lacks_spare_seed(&self, lacks_seed: bool) {

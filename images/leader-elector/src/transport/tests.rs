@@ -101,11 +101,11 @@ impl Node {
         let id = hello.id;
         let listen = "127.0.0.1:0".parse().unwrap();
         let inbox = Arc::new(Channels(frame, lost));
-        let mut transport = Transport::bind(listen, auth, hello.clone(), inbox)
+        let mut transport = Transport::bind(Some(listen), auth, hello.clone(), inbox)
             .await
             .unwrap();
         Arc::get_mut(&mut transport.shared).unwrap().versions = versions;
-        let address = transport.addr();
+        let address = transport.addr().unwrap();
         hello.advertise = format!(":{}", address.port()).into();
         transport.outbox().set_hello(hello);
         let outbox = transport.outbox();
@@ -414,10 +414,10 @@ async fn a_dual_stack_port_knows_each_member_by_an_address_of_its_own_family() {
         ));
         let listen = "[::]:0".parse().unwrap();
         let own_hello = hello(1, "a", Some(group(1)));
-        let transport = Transport::bind(listen, auth.clone(), own_hello, inbox)
+        let transport = Transport::bind(Some(listen), auth.clone(), own_hello, inbox)
             .await
             .unwrap();
-        let address = format!("{host}:{}", transport.addr().port());
+        let address = format!("{host}:{}", transport.addr().unwrap().port());
         let shared = Arc::clone(&transport.shared);
         let mut running = JoinSet::new();
         running.spawn(transport.run(watch::channel(Vec::new()).1));

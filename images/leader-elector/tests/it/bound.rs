@@ -145,7 +145,7 @@ async fn a_stopping_sidecar_first_resigns_all_leases() {
     let other = Sidecar::start(store.single.clone(), "b").await;
     let mut events = bind(&sidecar, "").await;
     next(&mut events, "elected").await;
-    sidecar.lead("mail", "").await;
+    sidecar.lead("mail", r#"{"await_resign":false}"#).await;
     sidecar.agent.stop();
     next(&mut events, "lost").await;
     wait_until("nothing is under way", async || {

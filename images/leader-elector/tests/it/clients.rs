@@ -196,7 +196,7 @@ fn start_group(
 fn start_sidecar(project: &Project, address: SocketAddr, flags: &[&str]) -> Child {
     let mut command = child::image(BINARY, flags);
     command
-        .args(["--await-resign", &format!("--http={address}")])
+        .args([format!("--http={address}")])
         .arg("--http-token-file")
         .arg(project.path("token"));
     Child::start(command)

@@ -30,7 +30,7 @@ const STUBBORN: &str = r#"
 /// The message of `exec` when it has got a lease.
 const LEADS: &str = "this instance leads; starting the command";
 /// The message of a sidecar that waits for a resignation.
-const KEEPS: &str = "keeping the lease until the application resigns or its deadline passes";
+const KEEPS: &str = "keeping the lease until the application resigns or the lease expires";
 
 fn start_sidecar(address: SocketAddr, flags: &[&str]) -> Child {
     let mut command = child::command(BINARY, flags);

@@ -237,7 +237,9 @@ fn a_member_that_lost_its_disk_joins_with_a_new_id() {
 #[test]
 fn a_sidecar_resigns_before_it_ends() {
     let mut group = Group::start(3, &[]);
-    let lease = group.member(0).acquire(r#"{"ttl_ms":600000}"#);
+    let lease = group
+        .member(0)
+        .acquire(r#"{"ttl_ms":600000,"await_resign":false}"#);
     assert_eq!(group.stop(0), Some(0));
     // The lease would have lasted for ten minutes.
     let next = group.member(1).acquire(BODY);

@@ -1,7 +1,6 @@
 //! Grows a group from one member with `--peers`, as `docs/leader-elector/members.md` describes.
 
-use std::net::SocketAddr;
-use std::time::Duration;
+use std::net::{SocketAddr, TcpStream};
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -104,47 +103,49 @@ fn with_the_full_list_the_first_member_rejoins_after_losing_its_disk() {
 }
 
 #[test]
-fn a_lone_member_without_authentication_admits_nobody() {
+fn a_lone_member_without_authentication_has_no_peer_port() {
     let hosts = Hosts::new();
     let first = in_a_group(hosts.spawn(0, 1, &[]));
+    assert!(TcpStream::connect(hosts.peers[0]).is_err());
+
     let second = hosts.spawn(1, 2, &["--insecure-peers"]);
-
-    let warning = until_some("the finding", || finding(&first, "new member"));
-    assert!(warning.to_string().contains("--peer-secret-file"));
-    second.logged("joining an existing group as a new member");
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "nothing must happen while the second member repeats its request"
-    )]
-    std::thread::sleep(Duration::from_secs(3));
-    assert_eq!(cluster(&first)["members"].as_array().unwrap().len(), 1);
-    assert_ne!(cluster(&second)["quorum"], true);
-
     stop(first);
     let _first = hosts.start(0, 1);
     in_a_group(second);
 }
 
 #[test]
-fn a_grown_group_without_authentication_replaces_its_members() {
+fn a_member_of_a_grown_group_does_not_run_without_authentication() {
     let hosts = Hosts::new();
     let first = hosts.start(0, 1);
     let second = hosts.start(1, 2);
+    stop(second);
     stop(first);
-    let first = in_a_group(hosts.spawn(0, 1, &[]));
-    until("the warning", || {
-        let log = first.log();
-        log.iter().any(|line| line.contains("not authenticated"))
-    });
+    let mut first = hosts.spawn(0, 1, &[]);
+    let reason = first.logged("fatal error; exiting")["reason"].to_string();
+    assert!(reason.contains("--peer-secret-file"), "{reason}");
+    assert_eq!(first.end().code(), Some(1));
 
     // Retiring the second member leaves the first one alone.
-    stop(second);
+    let first = hosts.start(0, 1);
     let mut remove = child::command(BINARY, &["ctl", "members", "remove", "app-1"]);
     remove.arg(format!("--url=http://{}", first.address("admin")));
     assert!(remove.status().unwrap().success());
     until("the removal", || count(&first, "learner") == 0);
-    let _successor = hosts.start(2, 3);
-    assert_eq!(finding(&first, "new member"), None);
+    stop(first);
+    stop(in_a_group(hosts.spawn(0, 1, &[])));
+}
+
+#[test]
+fn a_lone_member_keeps_its_lease_through_a_kill() {
+    let hosts = Hosts::new();
+    let become_leader = |member: &Child| http::post(member.address("http"), "/becomeLeader", "");
+    let mut member = in_a_group(hosts.spawn(0, 1, &[]));
+    assert_eq!(become_leader(&member).unwrap().status, 200);
+
+    member.kill();
+    let member = in_a_group(hosts.spawn(0, 1, &[]));
+    assert_eq!(become_leader(&member).unwrap().status, 409);
 }
 
 /// The steps of `docs/leader-elector/backends.md`, back to a group that has kept its volume.

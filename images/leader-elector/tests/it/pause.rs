@@ -19,10 +19,18 @@ fn leads(member: &Member) -> bool {
 }
 
 #[test]
-fn a_paused_sidecar_releases_its_lease_and_still_votes() {
+fn a_paused_sidecar_accepts_a_resignation_and_still_votes() {
     let mut group = Group::start(3, &[]);
     let first_lease = group.member(0).acquire(LONG_LEASE);
     change_lifecycle(group.member(0), "pause?for=10m");
+    until("the renewal is refused", || {
+        group.member(0).renew(&first_lease).0 == 409
+    });
+    assert_eq!(group.member(1).post(ACQUIRE, LONG_LEASE).0, 409);
+    assert_eq!(
+        group.member(0).post("/resign", &first_lease.to_string()).0,
+        200
+    );
     let second_lease = group.member(1).acquire(LONG_LEASE);
     assert!(second_lease["token"].as_u64() > first_lease["token"].as_u64());
     assert!(!leads(group.member(0)));

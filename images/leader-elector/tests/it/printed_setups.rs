@@ -1,81 +1,87 @@
-//! Every printed setup has a lease that outlasts a stall of five seconds, or says that it is a demonstration.
+//! Runs the flags of the example for several hosts in `docs/leader-elector/exec.md` with three members of etcd.
 
-mod etcd;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::{Duration, Instant};
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use testing::wait::{until, until_some};
+use testing::{Child, Signal, child, free_address, http, needs, readme};
 
-/// Leaves `exec` 7.5 seconds for a renewal, and a client 8.5.
-const TTL_SECONDS_MIN: u64 = 15;
-/// A text with one of these configures a sidecar whose default TTL is too short.
-const SETUP_MARKS: [&str; 8] = [
-    "--backend",
-    "--election=",
-    "--peers",
-    "\npeers:",
-    "peers-dns:",
-    "peers-template:",
-    "LEADER_ELECTOR_PEERS",
-    "raft: true",
-];
+use crate::support::BINARY;
 
-/// The files with this extension below these directories of the repository, with their text.
-fn files(directories: &[&str], extension: &str) -> Vec<(PathBuf, String)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut pending: Vec<PathBuf> = directories.iter().map(|it| root.join(it)).collect();
-    let mut found = Vec::new();
-    while let Some(path) = pending.pop() {
-        if path.is_dir() {
-            pending.extend(path.read_dir().unwrap().map(|it| it.unwrap().path()));
-        } else if path.extension().is_some_and(|it| it == extension) {
-            let text = fs::read_to_string(&path).unwrap();
-            found.push((path, text));
-        }
-    }
-    found
-}
+const STALL: Duration = Duration::from_secs(5);
 
-fn is_setup(text: &str) -> bool {
-    SETUP_MARKS.iter().any(|mark| text.contains(mark))
-}
-
-/// Whether a text sets a long TTL as a flag, key or variable.
-fn has_long_ttl(text: &str) -> bool {
-    let text = text.to_lowercase();
-    text.split("ttl").skip(1).any(|rest| {
-        let value = rest.trim_start_matches([' ', '=', ':', ',', '"']);
-        let seconds = value.split_once('s').map(|(number, _)| number.parse());
-        matches!(seconds, Some(Ok(TTL_SECONDS_MIN..)))
+fn start_etcd(directory: &Path, clients: [SocketAddr; 3]) -> [Child; 3] {
+    let peers: [String; 3] = std::array::from_fn(|_| format!("http://{}", free_address()));
+    let cluster = format!("0={},1={},2={}", peers[0], peers[1], peers[2]);
+    std::array::from_fn(|number| {
+        let client = format!("http://{}", clients[number]);
+        let mut command = needs::command("etcd");
+        command
+            .current_dir(directory)
+            .args(["--name", &number.to_string(), "--initial-cluster", &cluster])
+            .args(["--listen-client-urls", &client])
+            .args(["--advertise-client-urls", &client])
+            .args(["--listen-peer-urls", &peers[number]])
+            .args(["--initial-advertise-peer-urls", &peers[number]]);
+        Child::start(command)
     })
 }
 
-#[test]
-fn each_block_and_recipe_sets_a_long_ttl_or_is_a_demonstration() {
-    // Each setup, with the text that explains it.
-    let mut setups = Vec::new();
-    for (path, page) in files(&["docs", "images/leader-elector/README.md"], "md") {
-        let parts: Vec<&str> = page.split("```").collect();
-        for &[text, code] in parts.as_chunks().0 {
-            setups.push((path.clone(), code.to_owned(), text.to_owned()));
-        }
-    }
-    let recipes = [
-        "compose",
-        "kubernetes/leader-election",
-        "tests/e2e/applications",
-    ];
-    for (path, recipe) in files(&recipes, "yml") {
-        // The fragments keep the defaults of the binary.
-        if !path.to_string_lossy().contains("compose/sidecars/") {
-            setups.push((path, recipe.clone(), recipe));
-        }
-    }
-    setups.retain(|(_, setup, _)| is_setup(setup));
-    assert!(setups.len() >= 12, "only {} setups", setups.len());
+fn etcd_leader(clients: [SocketAddr; 3]) -> usize {
+    until_some("etcd has a leader", || {
+        clients.iter().position(|client| {
+            let metrics = http::get(*client, "/metrics");
+            metrics.is_ok_and(|it| it.text().contains("\netcd_server_is_leader 1"))
+        })
+    })
+}
 
-    setups.retain(|(_, setup, explanation)| {
-        !has_long_ttl(setup) && !explanation.contains("demonstration")
-    });
-    let paths: Vec<_> = setups.iter().map(|(path, ..)| path).collect();
-    assert!(paths.is_empty(), "the TTL is too short in {paths:#?}");
+fn start_printed_sidecar(etcd: [SocketAddr; 3]) -> Child {
+    let page = readme::read("docs/leader-elector/exec.md");
+    let line = page.lines().find(|it| it.contains("--etcd-endpoints"));
+    let (_, flags) = line.unwrap().split_once("command: ").unwrap();
+    let mut flags = format!("{flags} --http=127.0.0.1:0");
+    for (number, address) in etcd.iter().enumerate() {
+        flags = flags.replace(&format!("etcd-{number}:2379"), &address.to_string());
+    }
+    Child::start(child::image(BINARY, &flags.split(' ').collect::<Vec<_>>()))
+}
+
+fn renewals(sidecar: &Child) -> u64 {
+    let metrics = http::get(sidecar.address("probe"), "/metrics").unwrap();
+    let metrics = metrics.text();
+    let name = "leader_elector_renewals_total{result=\"confirmed\"} ";
+    let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+    value.unwrap().parse().unwrap()
+}
+
+#[test]
+fn the_command_outlasts_a_stall_and_the_loss_of_the_leader_of_etcd() {
+    let directory = tempfile::tempdir().unwrap();
+    let clients = std::array::from_fn(|_| free_address());
+    let mut etcd = start_etcd(directory.path(), clients);
+    let sidecar = start_printed_sidecar(clients);
+    let http = format!("--http={}", sidecar.address("http"));
+    let arguments = ["exec", &http, "--exit-on-loss", "--", "sleep", "1000"];
+    let mut exec = Child::start(child::command(BINARY, &arguments));
+    let mut await_renewals = || {
+        let earlier = renewals(&sidecar);
+        until("two more renewals", || {
+            assert!(exec.is_running(), "the command was stopped");
+            renewals(&sidecar) >= earlier + 2
+        });
+    };
+    await_renewals();
+
+    for process in [&etcd[etcd_leader(clients)], &sidecar] {
+        process.freeze();
+        let start = Instant::now();
+        until("the stall is over", || start.elapsed() >= STALL);
+        process.signal(Signal::SIGCONT);
+        await_renewals();
+    }
+
+    etcd[etcd_leader(clients)].kill();
+    await_renewals();
 }

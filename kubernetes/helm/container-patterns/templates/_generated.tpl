@@ -56,7 +56,7 @@ spec:
 {{- end }}
 
 {{- define "container-patterns.keys.ambassador-proxy" }}
-auto_eject_hosts backlog client_connections client_password_file cluster compat disconnect_on_server_loss distribution drop_abandoned_requests eject_mode flush_all hash hash_tag key_bytes keyspace_commands listen miss_on_read_error own_connections passthrough preconnect read_from_replicas redis redis_auth redis_db redis_user request_max resp3 reuseport sentinel sentinel_password_file sentinel_shards sentinel_user server_connections server_failure_limit server_password_file server_retry_timeout server_user servers split_transactions tcpkeepalive timeout tls
+auto_eject_hosts backlog client_connections client_password_file cluster compat disconnect_on_server_loss distribution drop_abandoned_requests eject_mode flush_all hash hash_tag key_bytes keyspace_commands listen miss_on_read_error open_to_network own_connections passthrough preconnect read_from_replicas redis redis_auth redis_db redis_user request_max resp3 reuseport sentinel sentinel_password_file sentinel_shards sentinel_user server_connections server_failure_limit server_password_file server_retry_timeout server_user servers split_transactions tcpkeepalive timeout tls
 {{- end }}
 
 {{- define "container-patterns.components.container-init" }}
@@ -137,7 +137,6 @@ spec:
           restartPolicy: Always
           env:
             - {name: LEADER_ELECTOR_BACKEND, value: kubernetes}
-            - {name: LEADER_ELECTOR_KUBERNETES_DEFAULT_TTL, value: 30s}
             - name: LEADER_ELECTOR_ELECTION
               valueFrom: {fieldRef: {fieldPath: "metadata.annotations['container-patterns/election']"}}
             - name: POD_NAME

@@ -105,7 +105,13 @@ async fn missing_files_are_an_error() {
         mpsc::unbounded_channel().0,
     ));
     let listen = "127.0.0.1:0".parse().unwrap();
-    let bound = Transport::bind(listen, PeerAuth::Tls(files), hello(1, "a", None), inbox).await;
+    let bound = Transport::bind(
+        Some(listen),
+        PeerAuth::Tls(files),
+        hello(1, "a", None),
+        inbox,
+    )
+    .await;
     let error = format!("{:#}", bound.err().unwrap());
     assert!(error.starts_with("cannot read /nowhere: "), "{error}");
 }

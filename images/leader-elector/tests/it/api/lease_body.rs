@@ -35,10 +35,10 @@ impl Process {
         response.text()
     }
 
-    /// Stops the sidecar, so that its log is complete, and counts the lines with this text.
+    /// Waits for a line that follows all earlier ones, and counts the lines with this text.
     fn count_in_log(self, text: &str) -> usize {
         self.0.signal(Signal::SIGTERM);
-        until("the log ends", || self.0.log_ended());
+        self.0.logged("signal received");
         self.0
             .log()
             .iter()
@@ -115,12 +115,18 @@ fn a_response_continues_its_lease_after_a_crash_of_the_sidecar() {
 }
 
 #[test]
-fn empty_bodies_beside_a_refused_process_warn_once() {
+fn an_empty_resignation_after_a_refusal_releases_nothing() {
     for competitor in ["", r#"{"holder":"other"}"#, r#"{"wait_ms":1}"#] {
         let sidecar = Process::start();
-        sidecar.post("/becomeLeader", "", 200);
+        let lease = sidecar.post("/becomeLeader", "", 200);
         sidecar.post("/becomeLeader", competitor, 409);
+        sidecar.post("/resign", "", 409);
+        sidecar.post("/becomeLeader", "", 409);
         sidecar.post("/renewLeadership", "", 200);
+
+        // The next lease has no competitor.
+        sidecar.post("/resign", &lease, 200);
+        sidecar.post("/becomeLeader", "", 200);
         sidecar.post("/resign", "", 200);
         assert_eq!(sidecar.count_in_log(SEVERAL), 1, "{competitor}");
     }

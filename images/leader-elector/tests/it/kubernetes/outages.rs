@@ -16,7 +16,7 @@ fn start_sidecar(server: &ApiServer, flags: &[&str]) -> Child {
     let mut command = child::command(BINARY, flags);
     command
         .env("POD_NAME", "app-0")
-        .args(["--backend=kubernetes", "--kubernetes-default-ttl=30s"])
+        .args(["--backend=kubernetes"])
         .args(["--election-namespace=ns", "--kubernetes-url", &server.url()])
         .args(["--http=127.0.0.1:0", "--log-format=json"])
         .args(["--probe-addr=127.0.0.1:0", "--admin-addr=127.0.0.1:0"]);
