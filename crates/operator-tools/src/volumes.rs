@@ -3,9 +3,11 @@
 use std::path::Path;
 
 use processes::MountTable;
+use rustix::fs::{StatVfsMountFlags, statvfs};
 
 /// The files with which Docker and Podman mark a container.
 const ENGINE_MARKS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
+const ON_TMPFS: &str = "on a tmpfs";
 
 /// Where a directory is, such as `on an anonymous volume`, if it is lost with this process's container. The directory
 /// need not exist yet.
@@ -17,6 +19,14 @@ pub fn transient_place(dir: &Path) -> Option<&'static str> {
     let is_main = std::os::unix::process::parent_id() <= 1;
     let has_mark = ENGINE_MARKS.iter().any(|mark| Path::new(mark).exists());
     place_in(&dir, &MountTable::read(), is_main, has_mark)
+}
+
+/// Like [`transient_place`], if no other container sees the directory. The engines mount the tmpfs of a container with
+/// `nodev`. One without that option is a named volume.
+#[must_use]
+pub fn private_place(dir: &Path) -> Option<&'static str> {
+    let is_shared = || statvfs(dir).is_ok_and(|it| !it.f_flag.contains(StatVfsMountFlags::NODEV));
+    transient_place(dir).filter(|place| *place != ON_TMPFS || !is_shared())
 }
 
 fn place_in(
@@ -35,7 +45,7 @@ fn place_in(
     {
         Some("on no volume")
     } else if is_main && has_mark && mount.file_system == "tmpfs" && mount.root == Path::new("/") {
-        Some("on a tmpfs")
+        Some(ON_TMPFS)
     } else {
         None
     }

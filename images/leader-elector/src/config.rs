@@ -14,6 +14,7 @@ mod files;
 mod label;
 mod original;
 mod outline;
+mod ping;
 mod raft;
 mod subcommands;
 #[cfg(test)]
@@ -40,6 +41,7 @@ pub use backend::BackendConfig;
 pub(crate) use exec::{ArbiterConfig, ExecConfig, SidecarConfig};
 pub use label::LabelConfig;
 pub use original::translate;
+pub(crate) use ping::{PING_VARIABLE, PingConfig};
 pub use raft::{DiscoveryConfig, PeerAuth, PeerConfig, RaftConfig, TlsFiles};
 pub use subcommands::{ExecArgs, InstallArgs, OwnCommand, ProbeArgs};
 

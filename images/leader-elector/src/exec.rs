@@ -13,7 +13,9 @@ mod leadership;
 mod living_leader;
 mod lock;
 mod long_poll;
+mod marks;
 mod network;
+mod ping;
 pub(crate) mod probe;
 mod program;
 mod reports;
@@ -42,19 +44,20 @@ use job::Job;
 use leadership::Leadership;
 use living_leader::LeaderWatch;
 use network::NetworkWatch;
+use ping::Pinger;
 use program::StartFailure;
 use reports::Reports;
 use sidecar::{Lease, Sidecar};
 pub(crate) use signals::EarlySignal;
 use signals::Signals;
-use state_file::{PublishedState, Role, StateFile};
+use state_file::{PublishedState, Role};
 use term::{Outcome, Term};
 
 /// Exit code after a lost lease: `EX_TEMPFAIL` of sysexits.h.
 const LEASE_LOST: u8 = 75;
 /// Exit code after a lost network, as in all images.
 const NETWORK_LOST: u8 = 1;
-/// Exit code if the sidecar refuses the request or the lock is unusable, as for any wrong configuration.
+/// Exit code if the sidecar refuses the request, or the lock or the ping URL is unusable, as for any wrong configuration.
 const REFUSED: u8 = 2;
 
 /// Runs the subcommand, and returns the exit code of this process.
@@ -71,9 +74,19 @@ pub(crate) fn main(
     // The builder installs the log. It is never started, because `exec` opens no port.
     let _builder = Builder::new(IMAGE, shared)?;
 
+    let pinger = match config.ping.as_ref().map(Pinger::start).transpose() {
+        Ok(pinger) => pinger,
+        Err(error) => {
+            logging::log_fatal_error(IMAGE.name, &error);
+            return Ok(REFUSED.into());
+        }
+    };
     let runtime = blocking::runtime(1)
         .context("exec cannot start its event loop; check the limit of open files")?;
-    let exit_code = runtime.block_on(run(config, shared));
+    let exit_code = runtime.block_on(run(config, shared, pinger.as_ref()));
+    if let Some(pinger) = pinger {
+        runtime.block_on(pinger.finish());
+    }
     // A DNS lookup that hangs must not delay the exit.
     runtime.shutdown_background();
     exit_code.map(ExitCode::from)
@@ -91,7 +104,7 @@ fn adopt_orphans() -> Result<()> {
 }
 
 /// Leads again and again, until the command exits by itself or this process must exit.
-async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
+async fn run(config: &ExecConfig, shared: &SharedArgs, pinger: Option<&Pinger>) -> Result<u8> {
     let arbiter = Arbiter::new(config)?;
     let sidecar = arbiter.sidecar();
     let mut reports = Reports::default();
@@ -107,16 +120,16 @@ async fn run(config: &ExecConfig, shared: &SharedArgs) -> Result<u8> {
     adopt_orphans()?;
     let mut signals = Signals::new().context("exec cannot listen for signals such as SIGTERM")?;
     let mut network = NetworkWatch::new(shared);
-    let state = PublishedState(claim_state_file(config)?);
+    let state = publish_state(config)?;
     let schedule = config.schedule.as_ref();
-    let mut job = schedule.map(|schedule| Job::new(config, schedule, &state));
+    let mut job = schedule.map(|schedule| Job::new(config, schedule, &state, pinger));
     let mut state_of_newcomer = Some(&state);
     let mut pause = Duration::ZERO;
     loop {
         let result = tokio::select! {
             biased;
             result = campaign(config, &arbiter, pause, &mut signals, &mut network) => result?,
-            never = stand_by(sidecar, job.as_mut(), state_of_newcomer.take()) => never,
+            never = stand_by(&arbiter, job.as_mut(), state_of_newcomer.take()) => never,
         };
         let leadership = match result {
             ControlFlow::Continue(leadership) => leadership,
@@ -211,36 +224,37 @@ fn failure_report(
 
 /// Watches the other instance that leads. A new process is ready as soon as that instance has proved to be alive.
 async fn stand_by(
-    sidecar: Option<&Sidecar<'_>>,
+    arbiter: &Arbiter<'_>,
     job: Option<&mut Job<'_>>,
     state_of_newcomer: Option<&PublishedState>,
 ) -> ! {
+    let sidecar = arbiter.sidecar();
+    if let (None, Some(state)) = (sidecar, state_of_newcomer) {
+        // The kernel releases the lock of an instance that has died.
+        state.note_living_leader();
+    }
     match (sidecar, job, state_of_newcomer) {
-        (Some(sidecar), Some(job), state) => job.stand_by(sidecar, state).await,
+        (_, Some(job), state) => job.stand_by(arbiter, state).await,
         (Some(sidecar), None, Some(state)) => {
             LeaderWatch::default().wait_for_renewal(sidecar).await;
             living_leader::announce(state);
             living_leader::compare_jobs(sidecar, &mut LoggedReasons::default()).await;
         }
-        // The kernel releases the lock of an instance that has died.
-        (None, _, Some(state)) => state.note_living_leader(),
-        (_, _, None) => {}
+        (_, None, _) => {}
     }
     std::future::pending().await
 }
 
-/// Only `probe` needs the file, so the default one is optional.
-fn claim_state_file(config: &ExecConfig) -> Result<Option<StateFile>> {
+fn publish_state(config: &ExecConfig) -> Result<PublishedState> {
     let Some(path) = &config.state_file else {
-        return Ok(StateFile::claim(state_file::DEFAULT_PATH.as_ref()).ok());
+        return Ok(PublishedState::in_default_file());
     };
-    let state = StateFile::claim(path).with_context(|| {
+    PublishedState::in_file(path).with_context(|| {
         format!(
             "--state-file {} cannot be used; name a new file in a writable directory",
             path.display()
         )
-    })?;
-    Ok(Some(state))
+    })
 }
 
 /// Waits for leadership. If this process must exit first, returns the exit code and leaves no lease behind.

@@ -184,7 +184,7 @@ impl Parts {
         all.gauges(
             "leader_elector_job_failing",
             &["election"],
-            "1 while the last run of a scheduled job has failed, otherwise 0. After its instance has stopped leading, a failure counts for five minutes",
+            "1 while the last run of a scheduled job has failed or outlasts its next due time, otherwise 0. After its instance has stopped leading, a failure counts for five minutes",
             jobs.iter().map(|(name, job)| {
                 let held_token = self.agent.held_token(name);
                 ([&**name], job.is_failing(held_token, Boottime::now()))

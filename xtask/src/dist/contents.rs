@@ -5,6 +5,7 @@
 //! - `program/`: the binary, the licences of its libraries, and lists of these for scanners.
 //! - `authorities/`: the CA bundle.
 //! - `shared-logs/`: the directories `/logs` and `/var/lib/log-sidecar`, to which every user may write.
+//! - `shared-lock/`: the directory `/lock`, likewise.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -22,6 +23,13 @@ use crate::target::Target;
 pub(crate) const LICENCES: &str = "THIRD-PARTY-LICENSES.txt";
 /// Name of the CycloneDX file. Scanners find it by its suffix.
 pub(crate) const MATERIALS: &str = "libraries.cdx.json";
+
+/// The directories to which every user may write, each with its part.
+const WRITABLE_DIRS: [(&str, &str); 3] = [
+    ("shared-lock", "lock"),
+    ("shared-logs", "logs"),
+    ("shared-logs", "var/lib/log-sidecar"),
+];
 
 /// The files of one image for one architecture.
 pub(crate) struct Contents {
@@ -96,11 +104,11 @@ impl Contents {
         if self.has_part("authorities")? {
             missing.extend(self.write_authorities()?);
         }
-        if self.has_part("shared-logs")? {
-            for path in ["shared-logs/logs", "shared-logs/var/lib/log-sidecar"] {
-                let dir = self.dir.join(path);
+        for (part, path) in WRITABLE_DIRS {
+            if self.has_part(part)? {
+                let dir = self.dir.join(part).join(path);
                 self.create_dir(&dir)?;
-                // With the sticky bit, `fs.protected_regular` would keep even root from opening another user's log.
+                // With the sticky bit, `fs.protected_regular` would keep even root from opening another user's file.
                 set_mode(&dir, 0o777)?;
             }
         }

@@ -85,4 +85,11 @@ impl JobIdentity {
             command_hash: u16::from_be_bytes([hash[0], hash[1]]),
         }
     }
+
+    /// A number that differs between jobs.
+    pub(crate) fn fingerprint(&self) -> u32 {
+        let schedule = Sha256::digest(&self.schedule);
+        let [high, low] = self.command_hash.to_be_bytes();
+        u32::from_be_bytes([schedule[0], schedule[1], high, low])
+    }
 }

@@ -14,12 +14,18 @@ use serde::{Deserialize, Serialize};
 
 /// Maximum number of elections with a job, because each one is a label of the metrics.
 const JOBS_MAX: usize = 1024;
-/// Maximum number of `exec` processes per election whose counts are remembered.
-const REPORTERS_MAX: usize = 16;
+/// Maximum number of `exec` processes per election whose counts are remembered. Those that have been silent for the
+/// longest time are forgotten, and a living one reports every ten seconds.
+const REPORTERS_MAX: usize = 4096;
+/// How long a follower counts as blocked without repeating its report.
+const BLOCKED_LIFETIME: Duration = Duration::from_secs(25);
 /// Maximum length of a text in a report.
 const TEXT_BYTES_MAX: usize = 1024;
 const FAILURE_REMEDY: &str =
     "read the job's output in the log of that container; it runs again at its next due time";
+const BLOCKED_REMEDY: &str =
+    "give each job its own --election; a deployment that edits a job ends this by itself";
+const OVERDUE_REMEDY: &str = "restart that container if its job hangs; otherwise make the job faster or the schedule sparser";
 const SKIP_REMEDY: &str = "run the job by hand if it cannot wait for its next due time; if runs take too long, \
                            make them faster or the schedule sparser";
 
@@ -30,15 +36,18 @@ pub(crate) struct JobReport {
     pub(crate) election: String,
     /// The name of the pod or container.
     pub(crate) container: String,
-    /// The token of the current or last lease.
+    /// The token of the current or last lease, or 0.
     pub(crate) token: u64,
-    /// The token of the first lease of this `exec`, which identifies it.
-    pub(crate) first_token: u64,
+    /// A number that identifies this `exec`.
+    #[serde(rename = "first_token")]
+    pub(crate) reporter: u64,
     pub(crate) runs: RunCounts,
     /// When the last successful run ended, in seconds since 1970.
     pub(crate) last_success_unix_s: Option<i64>,
     pub(crate) last_failure: Option<Incident>,
     pub(crate) last_skip: Option<Incident>,
+    /// The cause, while a due time of this follower has failed because another job leads.
+    pub(crate) blocked: Option<String>,
 }
 
 /// Due times, by their result.
@@ -61,7 +70,7 @@ pub(crate) struct Incident {
     pub(crate) is_ongoing: bool,
 }
 
-/// The jobs that have led through this sidecar, by election.
+/// The jobs that have reported to this sidecar, by election.
 #[derive(Default)]
 pub(crate) struct Jobs(Mutex<BTreeMap<Arc<str>, Job>>);
 
@@ -70,14 +79,16 @@ pub(crate) struct Job {
     /// The sum over all `exec` processes.
     pub(crate) runs: RunCounts,
     pub(crate) last_success_unix_s: Option<i64>,
-    /// The counts that `runs` includes, by the first token of each process.
-    reporters: VecDeque<(FencingToken, RunCounts)>,
+    /// The counts that `runs` includes, by the number of each process.
+    reporters: VecDeque<(u64, RunCounts)>,
     /// The report with the highest token.
     latest: JobReport,
     /// Whether the last run of any process has failed.
     has_last_run_failed: bool,
     recent_failure: RecentIncident,
     recent_skip: RecentIncident,
+    /// The follower that has last reported that it is blocked.
+    blocked: Option<(u64, RecentIncident)>,
 }
 
 /// The last incident of one kind, which is a finding for some time.
@@ -121,11 +132,15 @@ impl Jobs {
 // === impl Job ===
 
 impl Job {
-    /// Whether the last run that this sidecar knows has failed. `held_token` is that of its lease. The failure of a
+    /// Whether the last run that this sidecar knows has failed or is overdue. `held_token` is that of its lease. The failure of a
     /// former leader counts while it is recent, so that a run that has ended with its leadership fires an alert too.
     pub(crate) fn is_failing(&self, held_token: Option<FencingToken>, now: Boottime) -> bool {
         let failure = self.latest.last_failure.as_ref();
         self.ongoing(failure, held_token).is_some()
+            || self
+                .ongoing(self.latest.last_skip.as_ref(), held_token)
+                .is_some()
+            || self.blocked(now).is_some()
             || (self.has_last_run_failed && self.recent_failure.at(now).is_some())
     }
 
@@ -138,14 +153,21 @@ impl Job {
     ) {
         if let Some(cause) = self.ongoing(self.latest.last_failure.as_ref(), held_token) {
             facts.report(Level::Trouble, "failed run", &cause, FAILURE_REMEDY);
+        } else if let Some(cause) = self.blocked(now) {
+            facts.report(Level::Trouble, "failed run", &cause, BLOCKED_REMEDY);
         } else if let Some(cause) = self.recent_failure.at(now) {
             facts.report(Level::Warning, "failed run", &cause, FAILURE_REMEDY);
         }
 
-        let ongoing_skip = self.ongoing(self.latest.last_skip.as_ref(), held_token);
-        if let Some(cause) = ongoing_skip.or_else(|| self.recent_skip.at(now)) {
+        if let Some(cause) = self.ongoing(self.latest.last_skip.as_ref(), held_token) {
+            facts.report(Level::Trouble, "skipped run", &cause, OVERDUE_REMEDY);
+        } else if let Some(cause) = self.recent_skip.at(now) {
             facts.report(Level::Warning, "skipped run", &cause, SKIP_REMEDY);
         }
+    }
+
+    fn blocked(&self, now: Boottime) -> Option<String> {
+        self.blocked.as_ref()?.1.at(now)
     }
 
     /// Describes an incident that lasts. After a failover, this sidecar does not learn how it has ended.
@@ -156,14 +178,24 @@ impl Job {
     ) -> Option<String> {
         let incident = incident?;
         let is_leader = held_token == Some(FencingToken(self.latest.token));
-        (is_leader && incident.is_ongoing).then(|| self.latest.describe(incident))
+        (is_leader && incident.is_ongoing).then(|| self.latest.describe(&incident.cause))
     }
 
     fn update(&mut self, report: JobReport, now: Boottime) {
-        let Some(added) = self.add_counts(FencingToken(report.first_token), report.runs) else {
+        let Some(added) = self.add_counts(report.reporter, report.runs) else {
             return;
         };
-        if added.succeeded > 0 || added.failed > 0 {
+        if let Some(cause) = &report.blocked {
+            let incident = RecentIncident {
+                description: report.describe(cause),
+                expires_at: now + BLOCKED_LIFETIME,
+            };
+            self.blocked = Some((report.reporter, incident));
+        } else {
+            self.blocked
+                .take_if(|(reporter, _)| *reporter == report.reporter);
+        }
+        if report.blocked.is_none() && (added.succeeded > 0 || added.failed > 0) {
             self.has_last_run_failed = report.last_failure.as_ref().is_some_and(|it| it.is_ongoing);
         }
         self.last_success_unix_s = self.last_success_unix_s.max(report.last_success_unix_s);
@@ -179,7 +211,7 @@ impl Job {
     }
 
     /// Adds what a process has counted since its last report. Returns that, or `None` for an outdated report.
-    fn add_counts(&mut self, reporter: FencingToken, counts: RunCounts) -> Option<RunCounts> {
+    fn add_counts(&mut self, reporter: u64, counts: RunCounts) -> Option<RunCounts> {
         let position = self.reporters.iter().position(|(it, _)| *it == reporter);
         let previous = position.map_or_else(RunCounts::default, |at| self.reporters[at].1);
         let added = counts.checked_sub(previous)?;
@@ -197,16 +229,17 @@ impl Job {
 impl JobReport {
     fn longest_text(&self) -> usize {
         let incidents = self.last_failure.iter().chain(&self.last_skip);
-        let causes = incidents.map(|incident| incident.cause.len());
-        causes.fold(self.container.len(), usize::max)
+        let causes = incidents
+            .map(|incident| &incident.cause)
+            .chain(&self.blocked);
+        causes
+            .map(String::len)
+            .fold(self.container.len(), usize::max)
     }
 
-    fn describe(&self, incident: &Incident) -> String {
+    fn describe(&self, cause: &str) -> String {
         let container = self.container.escape_debug();
-        format!(
-            "{} ({container}, election {})",
-            incident.cause, self.election
-        )
+        format!("{cause} ({container}, election {})", self.election)
     }
 }
 
@@ -217,7 +250,7 @@ impl RecentIncident {
         let age = Duration::from_millis(incident.age_ms);
         let expires_at = now + event_lifetime().saturating_sub(age);
         if expires_at >= self.expires_at {
-            self.description = report.describe(incident);
+            self.description = report.describe(&incident.cause);
             self.expires_at = expires_at;
         }
     }

@@ -2,13 +2,14 @@
 
 use std::ffi::OsString;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
 use jiff::tz::TimeZone;
-use management::{ConfigError, Environment, Loaded, Location, Secret, WatchedFile};
+use management::{ConfigError, Environment, Loaded, Location, Secret, WatchedFile, volumes};
 
+use super::ping::PingConfig;
 use super::{Args, ExecArgs, Flags, ProbeArgs, TTL_MAX, TTL_MIN, files, in_units, values};
 use crate::agent::{ExecMetadata, JobIdentity};
 use crate::schedule::Schedule;
@@ -40,6 +41,8 @@ pub(crate) struct ExecConfig {
     /// Whether this process exits when the lease is lost.
     pub(crate) exit_on_loss: bool,
     pub(crate) state_file: Option<PathBuf>,
+    /// Present if each scheduled run is reported to a URL.
+    pub(crate) ping: Option<PingConfig>,
 }
 
 /// What decides which instance leads.
@@ -103,6 +106,7 @@ impl ExecConfig {
         let arbiter = match &exec_args.lock {
             Some(dir) => {
                 refuse_sidecar_flags(&flags)?;
+                refuse_private_dir(dir)?;
                 ArbiterConfig::Lock(dir.clone())
             }
             None => {
@@ -120,7 +124,13 @@ impl ExecConfig {
             grace: loaded.shared.is_grace_set.then_some(loaded.shared.grace),
             exit_on_loss: exec_args.exit_on_loss,
             state_file: exec_args.state_file.clone(),
+            ping: PingConfig::load(exec_args, env)?,
         })
+    }
+
+    /// Present with a schedule.
+    pub(crate) fn job(&self) -> Option<JobIdentity> {
+        Some(JobIdentity::new(self.schedule.as_ref()?, &self.command))
     }
 }
 
@@ -139,6 +149,20 @@ fn schedule(text: &str, env: &dyn Environment) -> Result<Schedule, ConfigError> 
         let location = Location::Flag("schedule".to_owned());
         ConfigError::new(location, None, text, expected.to_string())
     })
+}
+
+/// Each replica would lock its own directory, and run the command.
+fn refuse_private_dir(dir: &Path) -> Result<(), ConfigError> {
+    match volumes::private_place(dir).filter(|_| dir.is_dir()) {
+        Some(place) => Err(ConfigError::message(
+            Location::Flag("lock".to_owned()),
+            format!(
+                "{} is {place}, so each container would run the command; mount a named volume there",
+                dir.display()
+            ),
+        )),
+        None => Ok(()),
+    }
 }
 
 fn refuse_sidecar_flags(flags: &Flags<'_>) -> Result<(), ConfigError> {

@@ -67,6 +67,24 @@ pub struct ExecArgs {
     #[arg(id = "lock", long, value_name = "DIR")]
     pub lock: Option<PathBuf>,
 
+    /// Report the start and the result of each scheduled run to this URL, as Healthchecks.io expects [default: LEADER_PING_URL]
+    #[arg(id = "ping", long, value_name = "URL", requires = "schedule")]
+    pub ping: Option<String>,
+
+    /// File with the URL of --ping, which other users can see in the list of processes
+    #[arg(
+        id = "ping-file",
+        long,
+        value_name = "FILE",
+        requires = "schedule",
+        conflicts_with = "ping"
+    )]
+    pub ping_file: Option<PathBuf>,
+
+    /// Ping only after a successful run, for a service that counts every request as a success
+    #[arg(id = "ping-only-success", long, num_args = 0, requires = "schedule")]
+    pub ping_only_success: bool,
+
     /// Time between SIGTERM and SIGKILL when the lease is lost; at most half of --ttl [default: a quarter of --ttl, or 5s with --lock]
     #[arg(id = "kill-after", long, value_name = "DURATION", value_parser = duration::parse)]
     pub kill_after: Option<Duration>,
@@ -115,7 +133,7 @@ pub struct ProbeArgs {
     #[arg(long, num_args = 0)]
     pub ready: bool,
 
-    /// Also fail on the leader while the last run of its --schedule has failed; with --lock, also while a run outlasts the next due time
+    /// Also fail while the last run of --schedule has failed, outlasts the next due time, or could not start because another job leads
     #[arg(id = "last-run", long, num_args = 0)]
     pub last_run: bool,
 

@@ -1,16 +1,18 @@
 //! Waits until this instance leads: for a lease of the sidecar, or for the lock.
 
+use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use management::{LoggedReasons, volumes};
+use management::LoggedReasons;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::leadership::Leadership;
 use super::lock::DirectoryLock;
+use super::marks::Mark;
 use super::sidecar::{Lease, RequestError, Sidecar};
 use crate::config::{ArbiterConfig, ExecConfig};
 
@@ -20,31 +22,49 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// What decides which instance leads.
 pub(super) enum Arbiter<'c> {
     Sidecar(Sidecar<'c>),
-    Lock(&'c Path),
+    /// The directory, and the mark that names the job of this instance while it leads.
+    Lock(&'c Path, Mark),
+}
+
+/// Which job the leader runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LeaderJob {
+    Own,
+    Other,
+    /// No leader is known, or it has not named its job.
+    Unknown,
 }
 
 impl<'c> Arbiter<'c> {
     pub(super) fn new(config: &'c ExecConfig) -> Result<Self> {
         match &config.arbiter {
             ArbiterConfig::Sidecar(sidecar) => Ok(Self::Sidecar(Sidecar::new(sidecar)?)),
-            ArbiterConfig::Lock(dir) => {
-                if let Some(place) = volumes::transient_place(dir)
-                    && dir.is_dir()
-                {
-                    warn!(
-                        place,
-                        "other containers cannot see the directory of --lock, so each one runs the command; mount a named volume there"
-                    );
-                }
-                Ok(Self::Lock(dir))
-            }
+            ArbiterConfig::Lock(dir) => Ok(Self::Lock(dir, Mark::of_job(config.job().as_ref()))),
         }
     }
 
     pub(super) fn sidecar(&self) -> Option<&Sidecar<'c>> {
         match self {
             Self::Sidecar(sidecar) => Some(sidecar),
-            Self::Lock(_) => None,
+            Self::Lock(..) => None,
+        }
+    }
+
+    /// Compares the job of the leader with that of this instance.
+    pub(super) async fn leader_job(&self) -> LeaderJob {
+        let is_own = match self {
+            Self::Sidecar(sidecar) => sidecar.leader().await.map(|leader| {
+                leader.is_some_and(|leader| leader.exec_job == sidecar.metadata().exec_job)
+            }),
+            Self::Lock(dir, own) => {
+                let mark = File::open(dir).ok().and_then(Mark::of_holder);
+                mark.map(|mark| mark == *own)
+            }
+        };
+        match is_own {
+            Some(true) => LeaderJob::Own,
+            Some(false) => LeaderJob::Other,
+            None => LeaderJob::Unknown,
         }
     }
 
@@ -60,9 +80,10 @@ impl<'c> Arbiter<'c> {
                 let lease = wait_for_lease(sidecar, pause, cancel).await?;
                 Ok(Leadership::by_lease(sidecar, lease, kill_after))
             }
-            Self::Lock(dir) => {
+            Self::Lock(dir, mark) => {
                 let lock = cancel.run_until_cancelled(wait_for_lock(dir, pause)).await;
                 let lock = lock.context("waiting for the lock was cancelled")??;
+                mark.set(&lock);
                 Ok(Leadership::by_lock(lock, kill_after))
             }
         }

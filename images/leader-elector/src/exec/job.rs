@@ -1,34 +1,45 @@
 //! `exec --schedule`: carries out the decisions of the [`Planner`], as a follower and as the leader.
 
+mod follower;
 mod history;
+mod record;
+mod record_file;
+mod results;
+mod rival;
+#[cfg(test)]
+mod simulation;
+mod timer;
 
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use anyhow::Result;
 use jiff::Timestamp;
-use management::LoggedReasons;
 use raft_leases::Boottime;
 use reqwest::RequestBuilder;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
+use super::arbiter::Arbiter;
 use super::leadership::Leadership;
-use super::living_leader::{self, LeaderWatch};
+use super::living_leader::LeaderWatch;
 use super::network::NetworkWatch;
+use super::ping::Pinger;
 use super::program::{KILLED, StartFailure};
-use super::sidecar::{Lease, Sidecar};
+use super::sidecar::Sidecar;
 use super::signals::{Signals, Stop};
 use super::state_file::PublishedState;
 use super::term::{Outcome, Term};
+use crate::agent::JobIdentity;
 use crate::config::ExecConfig;
 use crate::schedule::Schedule;
 use crate::schedule::planner::{Now, Planner, Predecessor, SkipReason, Skipped, Validity};
+use follower::{follow, watch_for_rival};
 use history::{History, Run, RunFailure};
+use results::Results;
+use timer::{SLEEP_MAX, sleep_until_due};
 
-/// Longest sleep, because timers do not follow steps of the wall clock.
-const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// The report is repeated this often, in case the sidecar has restarted.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const REPORT_RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -36,15 +47,17 @@ const REPORT_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The scheduled job of this instance.
 pub(super) struct Job<'c> {
     config: &'c ExecConfig,
-    state: &'c PublishedState,
+    schedule: &'c Schedule,
     planner: Planner<'c>,
-    history: watch::Sender<History<'c>>,
+    results: Results<'c>,
     leader_watch: LeaderWatch,
 }
 
 /// How a run has ended.
 enum Ending {
     Outcome(Outcome),
+    /// The command has got a request to stop, so even the exit code 0 does not show that it has done its work.
+    CutOff(Outcome),
     /// The command has succeeded, but its background jobs were still running at the next due time.
     BackgroundTerminated,
 }
@@ -54,12 +67,14 @@ impl<'c> Job<'c> {
         config: &'c ExecConfig,
         schedule: &'c Schedule,
         state: &'c PublishedState,
+        pinger: Option<&'c Pinger>,
     ) -> Self {
+        let identity = JobIdentity::new(schedule, &config.command);
         let job = Self {
             config,
-            state,
+            schedule,
             planner: Planner::new(schedule, Timestamp::now()),
-            history: watch::Sender::new(History::new(schedule)),
+            results: Results::new(History::new(schedule), state, pinger, identity),
             leader_watch: LeaderWatch::default(),
         };
         info!(%schedule, next = job.next_due(), "scheduled the job");
@@ -69,37 +84,23 @@ impl<'c> Job<'c> {
     /// A former leader goes on reporting, because the restart of its sidecar may be what has ended its last run.
     pub(super) async fn stand_by(
         &mut self,
-        sidecar: &Sidecar<'_>,
+        arbiter: &Arbiter<'_>,
         state_of_newcomer: Option<&PublishedState>,
     ) -> ! {
+        let results = &self.results;
+        let following = async {
+            match arbiter.sidecar() {
+                Some(sidecar) => {
+                    let (planner, watch) = (&mut self.planner, &mut self.leader_watch);
+                    follow(sidecar, planner, watch, results, state_of_newcomer).await
+                }
+                None => std::future::pending::<!>().await,
+            }
+        };
         tokio::select! {
-            never = keep_reporting(self.history.subscribe(), Some(sidecar)) => never,
-            never = self.follow(sidecar, state_of_newcomer) => never,
-        }
-    }
-
-    /// Follows the leader after each due time, so that a takeover can name the times that no leader has seen.
-    async fn follow(
-        &mut self,
-        sidecar: &Sidecar<'_>,
-        mut state_of_newcomer: Option<&PublishedState>,
-    ) -> ! {
-        let mut logged_reasons = LoggedReasons::default();
-        loop {
-            let watched_since = Timestamp::now();
-            let had_due_time = self.planner.time_to_next(watched_since).is_zero();
-            self.leader_watch.wait_for_renewal(sidecar).await;
-            self.planner.note_other_leader(watched_since);
-
-            if had_due_time {
-                self.history.send_modify(History::forget_failure);
-                self.state.set_run_failed(false);
-            }
-            if let Some(state) = state_of_newcomer.take() {
-                living_leader::announce(state);
-            }
-            living_leader::compare_jobs(sidecar, &mut logged_reasons).await;
-            self.sleep_until_due().await;
+            never = keep_reporting(results.history.subscribe(), arbiter.sidecar()) => never,
+            never = watch_for_rival(arbiter, self.schedule, results) => never,
+            never = following => never,
         }
     }
 
@@ -111,8 +112,8 @@ impl<'c> Job<'c> {
         signals: &mut Signals,
         network: &mut NetworkWatch,
     ) -> Result<Outcome> {
-        self.take_over(leadership.lease());
-        let reporting = keep_reporting(self.history.subscribe(), sidecar);
+        self.take_over(leadership);
+        let reporting = keep_reporting(self.results.history.subscribe(), sidecar);
         let working = async {
             let outcome = self.run_due_times(leadership, signals, network).await?;
             self.hold(outcome, leadership, signals).await
@@ -131,15 +132,16 @@ impl<'c> Job<'c> {
 
     /// The request that reports all results so far.
     pub(super) fn report(&self, sidecar: &Sidecar<'_>) -> Option<RequestBuilder> {
-        report_request(&self.history.borrow(), sidecar)
+        report_request(&self.results.history.borrow(), sidecar)
     }
 
-    fn take_over(&mut self, lease: Option<&Lease>) {
+    fn take_over(&mut self, leadership: &Leadership<'_>) {
+        let lease = leadership.lease();
         let now = now();
         let previous_end = self.leader_watch.take_lease_end();
         let predecessor = match lease {
             Some(lease) => {
-                self.history.send_modify(|it| it.note_lease(lease));
+                self.results.history.send_modify(|it| it.note_lease(lease));
                 Predecessor::of(previous_end, lease.ttl, now.boot)
             }
             // The kernel hands a lock over as soon as its holder has exited.
@@ -147,6 +149,10 @@ impl<'c> Job<'c> {
         };
 
         let skipped = self.planner.take_over(now.wall, predecessor);
+        self.results.note_freed();
+        if let Some(lock) = leadership.lock() {
+            self.results.inherit(lock, &self.planner);
+        }
         info!(
             election = lease.map(|lease| lease.election.as_str()),
             token = lease.map(|lease| lease.token.0),
@@ -230,9 +236,10 @@ impl<'c> Job<'c> {
         network: &mut NetworkWatch,
     ) -> Result<Outcome> {
         info!(
-            due = self.history.borrow().time(Some(due)),
+            due = self.results.history.borrow().time(Some(due)),
             "starting the job"
         );
+        self.results.note_start(due, &self.planner);
         let started = Boottime::now();
         let ending = match Term::start(self.config, leadership) {
             Ok(term) => self.finish(term, leadership, signals, network).await?,
@@ -244,18 +251,20 @@ impl<'c> Job<'c> {
                 let result = result_of(&outcome);
                 (outcome, result)
             }
+            Ending::CutOff(outcome) => {
+                let result = result_of(&outcome).and(Err(RunFailure::Interrupted));
+                (outcome, result)
+            }
             Ending::BackgroundTerminated => {
                 (Outcome::Crashed(KILLED), Err(RunFailure::BackgroundJobs))
             }
         };
-        self.state.set_run_failed(result.is_err());
         let run = Run {
             due,
             duration: Boottime::now().since(started),
             result,
         };
-        let next_due = self.planner.next_due();
-        self.history.send_modify(|it| it.note_run(&run, next_due));
+        self.results.note_run(&run, &self.planner);
         Ok(outcome)
     }
 
@@ -278,13 +287,15 @@ impl<'c> Job<'c> {
         tokio::select! {
             biased;
             result = term.run_until(Term::is_finished, leadership, signals, network) => result?,
-            () = self.sleep_until_due() => {
+            () = sleep_until_due(&mut self.planner) => {
                 is_overdue = true;
                 term.stop("its background jobs have not finished before the next due time");
             }
         }
+        let is_cut_off = term.has_stop_request();
         Ok(match term.run(leadership, signals, network).await? {
             Outcome::Lost if is_overdue => Ending::BackgroundTerminated,
+            outcome if is_cut_off => Ending::CutOff(outcome),
             outcome => Ending::Outcome(outcome),
         })
     }
@@ -315,10 +326,9 @@ impl<'c> Job<'c> {
 
     async fn keep_skipping(&mut self, leadership: &Leadership<'_>, reason: SkipReason) -> ! {
         loop {
-            self.sleep_until_due().await;
-            // Without a sidecar, only `probe` can show that a job hangs.
-            if reason == SkipReason::Running && leadership.lease().is_none() {
-                self.state.note_overdue_run();
+            sleep_until_due(&mut self.planner).await;
+            if reason == SkipReason::Running {
+                self.results.state.note_overdue_run();
             }
             self.skip(leadership, reason);
             // After the end of the lease, a due time stays undecided.
@@ -328,29 +338,17 @@ impl<'c> Job<'c> {
         }
     }
 
-    async fn sleep_until_due(&mut self) {
-        loop {
-            let time_to_next = self.planner.time_to_next(Timestamp::now());
-            if time_to_next.is_zero() {
-                return;
-            }
-            sleep(time_to_next.min(SLEEP_MAX)).await;
-        }
-    }
-
     fn skip(&mut self, leadership: &Leadership<'_>, reason: SkipReason) {
         let skipped = self.planner.skip(now(), validity(leadership), reason);
         self.note_skip(skipped);
     }
 
-    fn note_skip(&self, skipped: Option<Skipped>) {
-        if let Some(skipped) = skipped {
-            self.history.send_modify(|it| it.note_skip(skipped));
-        }
+    fn note_skip(&mut self, skipped: Option<Skipped>) {
+        self.results.note_skip(skipped, &self.planner);
     }
 
     fn next_due(&self) -> String {
-        self.history.borrow().time(self.planner.next_due())
+        self.results.history.borrow().time(self.planner.next_due())
     }
 }
 
@@ -358,7 +356,7 @@ fn result_of(outcome: &Outcome) -> Result<(), RunFailure> {
     match outcome {
         Outcome::Ended(0) => Ok(()),
         Outcome::Ended(code) | Outcome::Crashed(code) => Err(RunFailure::ExitCode(*code)),
-        Outcome::NotStarted(failure) => Err(RunFailure::NotStarted(failure.reason.clone())),
+        Outcome::NotStarted(failure) => Err(RunFailure::NotStarted(failure.clone())),
         Outcome::Lost => Err(RunFailure::Interrupted),
     }
 }
@@ -385,7 +383,8 @@ async fn keep_reporting(
     loop {
         let request = sidecar.and_then(|it| report_request(&history.borrow_and_update(), it));
         let Some(request) = request else {
-            std::future::pending::<!>().await
+            let _ = history.changed().await;
+            continue;
         };
         let pause = match request.send().await {
             Ok(_) => REPORT_INTERVAL,

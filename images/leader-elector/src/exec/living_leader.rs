@@ -82,7 +82,7 @@ pub(super) fn announce(state: &PublishedState) {
 
 /// Warns if the leader runs another job than this instance would.
 pub(super) async fn compare_jobs(sidecar: &Sidecar<'_>, logged_reasons: &mut LoggedReasons) {
-    let Some(leader) = sidecar.leader_metadata().await else {
+    let Some(leader) = sidecar.leader().await.flatten() else {
         return;
     };
     if let Some(difference) = sidecar.metadata().difference_to(&leader)

@@ -1,6 +1,6 @@
 //! The lock of `--lock`: an exclusive `flock` on a directory.
 //!
-//! Nothing is written, so it works on a full or read-only volume, and for every user who may read the directory. The
+//! The lock writes nothing, so it works on a full or read-only volume, and for every user who may read the directory. The
 //! lock belongs to the open directory, and ends when `exec` and its supervisor have both closed it or were killed.
 
 use std::io;

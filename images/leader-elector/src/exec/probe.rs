@@ -33,6 +33,10 @@ pub(crate) fn main(args: &ProbeArgs) -> ExitCode {
 
 fn probe(args: &ProbeArgs) -> Result<()> {
     let path = args.state_file.as_deref().unwrap_or(DEFAULT_PATH.as_ref());
+    ensure!(
+        args.state_file.is_some() || !state_file::is_default_file_contested(),
+        "an `exec` could not use {DEFAULT_PATH}, as when several run here; give each `exec` and its `probe` their own --state-file"
+    );
     let state = state_file::read(path).with_context(|| {
         format!(
             "`leader-elector exec` is not running, or its --state-file is not {}",
@@ -40,6 +44,10 @@ fn probe(args: &ProbeArgs) -> Result<()> {
         )
     })?;
 
+    ensure!(
+        !(args.last_run && state.blocked),
+        "the job has missed a due time, because another job leads; give each job its own --lock directory or --election"
+    );
     if args.last_run && state.role == Role::Leading {
         ensure!(
             !state.run_failed,

@@ -20,7 +20,7 @@ const NOT_EXECUTABLE: u8 = 126;
 const DEFAULT_SEARCH_PATH: &str = "/bin:/usr/bin";
 
 /// Why a command cannot be started.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct StartFailure {
     pub(super) exit_code: u8,
     pub(super) reason: String,

@@ -177,13 +177,18 @@ impl<'c> Sidecar<'c> {
         send(self.request(Method::GET, &path)).await
     }
 
-    /// The metadata of the current leader, if that is an `exec`.
-    pub(super) async fn leader_metadata(&self) -> Option<ExecMetadata> {
-        // Without `--election`, only the sidecar knows the name.
-        let election = self.expiry().await.ok()?.election;
+    /// The name of the election. Without `--election`, only the sidecar knows it.
+    pub(super) async fn election(&self) -> Option<String> {
+        Some(self.expiry().await.ok()?.election)
+    }
+
+    /// The current leader, with its metadata if it is an `exec`.
+    pub(super) async fn leader(&self) -> Option<Option<ExecMetadata>> {
+        let election = self.election().await?;
         let request = self.request(Method::GET, &format!("/v1/elections/{election}"));
         let state: Value = send(request).await.ok()?;
-        ExecMetadata::deserialize(state.pointer("/leader/metadata")?).ok()
+        let leader = &state["leader"];
+        (!leader.is_null()).then(|| ExecMetadata::deserialize(&leader["metadata"]).ok())
     }
 
     /// The request that reports the runs of a scheduled job.

@@ -15,9 +15,11 @@ use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
+use super::marks::Mark;
+
 pub(super) const DEFAULT_PATH: &str = "/dev/shm/leader-exec";
 /// Each record has this length, so that one write replaces it.
-const RECORD_BYTES: usize = 128;
+const RECORD_BYTES: usize = 256;
 
 #[derive(Clone, Copy, Deserialize, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -39,9 +41,12 @@ pub(super) struct Record {
     /// Whether the last scheduled run has failed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) run_failed: bool,
-    /// Whether the current scheduled run under `--lock` has outlasted the next due time.
+    /// Whether the current scheduled run has outlasted the next due time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) overdue: bool,
+    /// Whether a due time has passed while another job leads.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) blocked: bool,
 }
 
 impl Record {
@@ -50,14 +55,34 @@ impl Record {
     }
 }
 
-pub(super) struct StateFile(File);
+struct StateFile(File);
 
 /// Publishes changes in the file, if there is one. A failure is logged.
-pub(super) struct PublishedState(pub(super) Option<StateFile>);
+pub(super) struct PublishedState {
+    file: Option<StateFile>,
+    /// Carries [`Mark::SECOND_EXEC`] while this process runs.
+    _marked_directory: Option<File>,
+}
 
 // === impl PublishedState ===
 
 impl PublishedState {
+    pub(super) fn in_file(path: &Path) -> io::Result<Self> {
+        Ok(Self {
+            file: Some(StateFile::claim(path)?),
+            _marked_directory: None,
+        })
+    }
+
+    /// Only `probe` needs the file, so the default one is optional. If another `exec` has it, `probe` must not take that
+    /// one's state for the state of this process.
+    pub(super) fn in_default_file() -> Self {
+        Self::in_file(DEFAULT_PATH.as_ref()).unwrap_or_else(|_| Self {
+            file: None,
+            _marked_directory: default_directory().inspect(|it| Mark::SECOND_EXEC.set(it)),
+        })
+    }
+
     /// Publishes the start or the end of this instance's leadership.
     pub(super) fn set_role(&self, role: Role) {
         self.update(|record| {
@@ -79,12 +104,16 @@ impl PublishedState {
         });
     }
 
+    pub(super) fn set_blocked(&self, is_blocked: bool) {
+        self.update(|record| record.blocked = is_blocked);
+    }
+
     pub(super) fn note_overdue_run(&self) {
         self.update(|record| record.overdue = true);
     }
 
     fn update(&self, change: impl FnOnce(&mut Record)) {
-        let Some(file) = &self.0 else { return };
+        let Some(file) = &self.file else { return };
         let result = read_record(&file.0).and_then(|mut record| {
             change(&mut record);
             file.write(&record)
@@ -99,7 +128,7 @@ impl PublishedState {
 
 impl StateFile {
     /// Fails if another `exec` uses the file, or if it has other content.
-    pub(super) fn claim(path: &Path) -> io::Result<Self> {
+    fn claim(path: &Path) -> io::Result<Self> {
         let file = File::options()
             .read(true)
             .write(true)
@@ -124,6 +153,7 @@ impl StateFile {
             awaits_leader: true,
             run_failed: false,
             overdue: false,
+            blocked: false,
         })?;
         Ok(state)
     }
@@ -142,6 +172,15 @@ pub(super) fn read(path: &Path) -> io::Result<Record> {
         return Err(io::Error::other("its exec has exited"));
     }
     read_record(&file)
+}
+
+/// Whether an `exec` without `--state-file` runs beside the one that has the default file.
+pub(super) fn is_default_file_contested() -> bool {
+    default_directory().is_some_and(|directory| Mark::SECOND_EXEC.is_set(directory))
+}
+
+fn default_directory() -> Option<File> {
+    File::open(Path::new(DEFAULT_PATH).parent()?).ok()
 }
 
 fn read_record(file: &File) -> io::Result<Record> {

@@ -27,7 +27,7 @@ use super::program::{KILLED, StartFailure};
 use super::signals::{Event, PassedSignal, Signals};
 use super::supervisor::{self, SLEEP_MAX};
 use crate::IMAGE;
-use crate::config::ExecConfig;
+use crate::config::{ExecConfig, PING_VARIABLE};
 
 /// The variable in which the command gets its fencing token.
 const TOKEN_VARIABLE: &str = "LEADER_TOKEN";
@@ -110,6 +110,7 @@ impl Term {
         command
             .arg(supervisor::NAME)
             .args(&config.command)
+            .env_remove(PING_VARIABLE)
             .stdin(supervisor_socket);
         if let Some(lease) = leadership.lease() {
             command.env(TOKEN_VARIABLE, lease.token.to_string());
@@ -153,6 +154,11 @@ impl Term {
 
     pub(super) fn is_finished(&self) -> bool {
         self.phase == Phase::Finished
+    }
+
+    /// Whether the command has got a request to stop.
+    pub(super) fn has_stop_request(&self) -> bool {
+        self.has_stop_request
     }
 
     pub(super) fn is_in_background(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Decides which due times an instance starts, and which it skips. Time is an argument.
 //!
-//! The instances share no record of their runs. A due time still starts only once, because of two rules:
+//! A due time starts only once because of two rules, which need no record of the runs:
 //!
 //! 1. A new leader starts only times that are later than its takeover, by its own clock.
 //! 2. After a start, no other instance can take over for some time. The leader starts only while its lease lasts for
@@ -85,6 +85,10 @@ pub(crate) enum SkipReason {
     Stopping,
     /// The leader was stalled, or its clock has jumped forward.
     Late,
+    /// No instance was running.
+    NoInstance,
+    /// The leader had another schedule or command.
+    OtherJob,
 }
 
 /// What an idle leader does.
@@ -197,6 +201,24 @@ impl<'s> Planner<'s> {
         let expired_for = validity.map_or(Duration::ZERO, |it| now.boot.since(it.end));
         let until = now.wall.checked_sub(expired_for).ok()?;
         Some(self.advance(until)?.skipped(reason))
+    }
+
+    /// Skips the due times up to `now`.
+    pub(crate) fn skip_until(&mut self, now: Timestamp, reason: SkipReason) -> Option<Skipped> {
+        self.follow_correction(now);
+        Some(self.advance(now)?.skipped(reason))
+    }
+
+    /// The due times up to the takeover that no instance has decided. `first` is where the previous leader has left
+    /// off, even if it had another schedule.
+    pub(crate) fn missed_since(&self, first: Timestamp) -> Option<Skipped> {
+        let mut earlier = Self::new(self.schedule, first);
+        earlier.next_due = Some(first);
+        Some(
+            earlier
+                .advance(self.decided_until)?
+                .skipped(SkipReason::NoInstance),
+        )
     }
 
     /// Without this, a clock that was a year ahead for a moment would stop the job for a year.

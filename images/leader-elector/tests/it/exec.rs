@@ -6,8 +6,11 @@ mod failovers;
 mod faults;
 mod lock;
 mod network;
+mod ping;
 mod probe;
 mod readiness;
+mod record;
+mod rival;
 mod schedule;
 mod status;
 

@@ -4,7 +4,8 @@
 //! is a paragraph with these lines:
 //!
 //! - `settings:` the flags and keys that the case covers. `no-url:` lists those that only seem to take a URL.
-//! - `args:` the command line, or `flags:` to extend the image's usual one. `env:` has `NAME=VALUE` pairs.
+//! - `args:` the command line, or `flags:` to extend the image's usual one. `env:` has `NAME=VALUE` pairs. In `args:`,
+//!   `%20` is a space within a word.
 //! - `file:` the content of `config.yml` in the working directory `$DIR`, and `item:` that of `in/item`.
 //! - `get:` a path to request from `$LISTEN`, or `then:` a command of the image that makes it use the URL.
 //! - `after:` a log text that must appear before that command runs.
@@ -199,7 +200,10 @@ impl Case {
         .unwrap();
 
         let mut command = match self.value("args") {
-            Some(_) => child::command(&instance.program, &self.words("args").collect::<Vec<_>>()),
+            Some(_) => {
+                let words = self.words("args").map(|word| word.replace("%20", " "));
+                child::command(&instance.program, &words.collect::<Vec<_>>())
+            }
             None => instance.command_with(&self.words("flags").collect::<Vec<_>>()),
         };
         let image = instance.program.file_name().unwrap().to_string_lossy();

@@ -1,10 +1,10 @@
 use super::*;
 
-fn report(first_token: u64, token: u64, succeeded: u64, failure: Option<bool>) -> JobReport {
+fn report(reporter: u64, token: u64, succeeded: u64, failure: Option<bool>) -> JobReport {
     JobReport {
         election: "backup".to_owned(),
         token,
-        first_token,
+        reporter,
         runs: RunCounts {
             succeeded,
             failed: failure.is_some().into(),
@@ -39,6 +39,25 @@ fn repeated_late_and_alternating_reports_count_each_run_once() {
     ]);
     assert_eq!(job.runs.succeeded, 10);
     assert_eq!(job.runs.failed, 1);
+}
+
+#[test]
+fn the_repeated_reports_of_many_processes_count_each_run_once() {
+    let round = || (1..=200).map(|reporter| report(reporter, reporter, 1, None));
+    assert_eq!(job_after(round().chain(round())).runs.succeeded, 200);
+}
+
+#[test]
+fn a_blocked_follower_is_failing_until_it_is_freed_or_gone() {
+    let blocked = || JobReport {
+        blocked: Some("another job leads".to_owned()),
+        ..report(1, 0, 0, None)
+    };
+    let now = Boottime::default();
+    let job = job_after([blocked(), report(2, 7, 1, None)]);
+    assert!(job.is_failing(None, now));
+    assert!(!job.is_failing(None, now + BLOCKED_LIFETIME));
+    assert!(!job_after([blocked(), report(1, 0, 0, None)]).is_failing(None, now));
 }
 
 #[test]

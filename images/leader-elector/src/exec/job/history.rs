@@ -1,6 +1,7 @@
 //! Logs the result of each due time, and keeps the totals for the sidecar.
 
 use std::fmt;
+use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -8,7 +9,9 @@ use management::duration::{self, millis};
 use raft_leases::{Boottime, FencingToken};
 use tracing::{error, info, warn};
 
+use super::record::{LastRun, RunState};
 use crate::agent::{Incident, JobReport, RunCounts};
+use crate::exec::program::StartFailure;
 use crate::exec::sidecar::Lease;
 use crate::schedule::Schedule;
 use crate::schedule::planner::{SkipReason, Skipped};
@@ -16,18 +19,18 @@ use crate::schedule::planner::{SkipReason, Skipped};
 /// The due times that this process has started or skipped.
 pub(super) struct History<'s> {
     schedule: &'s Schedule,
-    leases: Option<Leases>,
+    /// Tells this process from others in its reports. JSON parsers read it exactly.
+    reporter: u64,
+    /// Known once this process has led or was blocked.
+    election: Option<String>,
+    /// The token of the current or last lease.
+    token: FencingToken,
     runs: RunCounts,
     last_success: Option<Timestamp>,
     last_failure: Option<Event>,
     last_skip: Option<Event>,
-}
-
-/// The leases that this process has held.
-struct Leases {
-    election: String,
-    first: FencingToken,
-    latest: FencingToken,
+    /// Why the last due time has started no run, while another job leads.
+    blocked: Option<String>,
 }
 
 /// A run that has ended.
@@ -39,8 +42,8 @@ pub(super) struct Run {
 
 pub(super) enum RunFailure {
     ExitCode(u8),
-    NotStarted(String),
-    /// The command was terminated, because leadership was lost.
+    NotStarted(StartFailure),
+    /// The command was terminated, because leadership was lost or this process had to exit.
     Interrupted,
     /// Background jobs were terminated, because the next run was due.
     BackgroundJobs,
@@ -58,11 +61,14 @@ impl<'s> History<'s> {
     pub(super) fn new(schedule: &'s Schedule) -> Self {
         Self {
             schedule,
-            leases: None,
+            reporter: RandomState::new().hash_one(()) >> 11,
+            election: None,
+            token: FencingToken::UNSET,
             runs: RunCounts::default(),
             last_success: None,
             last_failure: None,
             last_skip: None,
+            blocked: None,
         }
     }
 
@@ -99,19 +105,44 @@ impl<'s> History<'s> {
     pub(super) fn note_skip(&mut self, skipped: Skipped) {
         let due = self.time(Some(skipped.first));
         let count = skipped.count;
-        let reason = match skipped.reason {
-            SkipReason::Failover => {
-                "a failover was in progress; the previous leader may have started a run just before it failed"
-            }
-            SkipReason::Running => "the previous run had not ended",
-            SkipReason::Stopping => "this instance was ending its leadership",
-            SkipReason::Late => "this instance was stalled, or its clock has jumped forward",
-        };
+        let reason = describe(skipped.reason);
         warn!(due, count, reason, "skipped a due time");
 
         self.runs.skipped += count;
         let cause = format!("the run of {due} was skipped: {reason}");
         self.last_skip = Some(Event::new(cause, skipped.reason == SkipReason::Running));
+    }
+
+    /// Counts due times as failed runs, because another job leads.
+    pub(super) fn note_blocked(&mut self, skipped: Skipped, election: Option<String>) {
+        let due = self.time(Some(skipped.first));
+        let reason = describe(skipped.reason);
+        error!(due, count = skipped.count, reason, "the job failed");
+
+        self.runs.failed += skipped.count;
+        self.blocked = Some(format!("the run of {due} failed: {reason}"));
+        self.election = election.or(self.election.take());
+    }
+
+    pub(super) fn note_freed(&mut self) {
+        self.blocked = None;
+    }
+
+    /// Logs a failure that an earlier leader has recorded. Its own log may have gone with its container.
+    pub(super) fn log_earlier_failure(&self, run: LastRun, is_same_job: bool) {
+        let reason = match run.state {
+            RunState::Failed {
+                exit_code: Some(code),
+            } => RunFailure::ExitCode(code).to_string(),
+            _ => "it was cut off".to_owned(),
+        };
+        error!(
+            due = self.time(run.due()),
+            reason,
+            edited_since = !is_same_job,
+            remedy = "wait for a run to succeed, or remove the file last-run from the directory of --lock and restart",
+            "the last run before this instance took over has failed"
+        );
     }
 
     /// Notes that the last failure is not the job's last run any longer.
@@ -120,36 +151,58 @@ impl<'s> History<'s> {
     }
 
     pub(super) fn note_lease(&mut self, lease: &Lease) {
-        self.leases = Some(Leases {
-            election: lease.election.clone(),
-            first: self.leases.as_ref().map_or(lease.token, |it| it.first),
-            latest: lease.token,
-        });
+        self.election = Some(lease.election.clone());
+        self.token = lease.token;
     }
 
-    /// Returns `None` if this process has never held a lease.
+    /// Returns `None` if this process has nothing to report yet.
     pub(super) fn report(&self, container: &str) -> Option<JobReport> {
-        let leases = self.leases.as_ref()?;
         Some(JobReport {
-            election: leases.election.clone(),
+            election: self.election.clone()?,
             container: container.to_owned(),
-            token: leases.latest.0,
-            first_token: leases.first.0,
+            token: self.token.0,
+            reporter: self.reporter,
             runs: self.runs,
             last_success_unix_s: self.last_success.map(Timestamp::as_second),
             last_failure: self.last_failure.as_ref().map(Event::to_incident),
             last_skip: self.last_skip.as_ref().map(Event::to_incident),
+            blocked: self.blocked.clone(),
         })
+    }
+}
+
+fn describe(reason: SkipReason) -> &'static str {
+    match reason {
+        SkipReason::Failover => {
+            "a failover was in progress; the previous leader may have started a run just before it failed"
+        }
+        SkipReason::Running => "the previous run had not ended",
+        SkipReason::Stopping => "this instance was ending its leadership",
+        SkipReason::Late => "this instance was stalled, or its clock has jumped forward",
+        SkipReason::NoInstance => "no instance was running",
+        SkipReason::OtherJob => {
+            "the leader has another schedule or command; give each job its own --lock directory or --election"
+        }
     }
 }
 
 // === impl RunFailure ===
 
+impl RunFailure {
+    pub(super) fn exit_code(&self) -> Option<u8> {
+        match self {
+            Self::ExitCode(code) => Some(*code),
+            Self::NotStarted(failure) => Some(failure.exit_code),
+            Self::Interrupted | Self::BackgroundJobs => None,
+        }
+    }
+}
+
 impl fmt::Display for RunFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ExitCode(code) => write!(f, "exit code {code}"),
-            Self::NotStarted(reason) => f.write_str(reason),
+            Self::NotStarted(failure) => f.write_str(&failure.reason),
             Self::BackgroundJobs => f.write_str(
                 "its background jobs were terminated at the next due time; end the script with `wait`, or kill its helpers",
             ),

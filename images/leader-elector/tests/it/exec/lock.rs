@@ -10,9 +10,9 @@ use super::probe::passes;
 use super::schedule::{EACH_SECOND, SKIPPED, SUCCEEDED};
 use super::*;
 
-const STANDS_BY: &str = "another instance holds the lock; standing by";
+pub(super) const STANDS_BY: &str = "another instance holds the lock; standing by";
 
-fn command_with(binary: &Path, dir: &Path, flags: &[&str], script: &str) -> Command {
+pub(super) fn command_with(binary: &Path, dir: &Path, flags: &[&str], script: &str) -> Command {
     let mut command = child::command(binary, &["exec", "--log-format=json", "--lock"]);
     command.env("PATH", "/usr/bin:/bin");
     command
@@ -114,7 +114,9 @@ fn a_full_and_read_only_volume_works_for_another_user() {
         dir.to_str().unwrap(),
     ];
     let command = command_with(&binary, &dir, &[EACH_SECOND], "true");
-    Child::start(child::through(&wrapper, &command)).logged(SUCCEEDED);
+    let exec = Child::start(child::through(&wrapper, &command));
+    exec.logged(SUCCEEDED);
+    assert!(exec.log().concat().contains("free space on that volume"));
 }
 
 #[test]
@@ -173,4 +175,25 @@ fn a_job_that_hangs_fails_the_probe_until_it_ends() {
     leader.write_line("end");
     leader.logged(SUCCEEDED);
     until("the probe passes", || passes(&state, &["--last-run"]));
+}
+
+#[test]
+fn the_default_probe_fails_while_a_second_exec_lacks_its_state_file() {
+    needs::namespaces(&["--mount"]);
+    let [first, second] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let script = r#"mount -t tmpfs tmpfs /dev/shm
+        "$0" exec --lock "$1" -- sleep 1000 & first=$!
+        until "$0" probe true; do sleep 0.1; done
+        "$0" exec --lock "$2" -- sleep 1000 & second=$!
+        while "$0" probe true; do sleep 0.1; done
+        kill $second; wait $second
+        "$0" probe true && echo passes again
+        kill $first; wait"#;
+    let mut command = needs::command("unshare");
+    command
+        .args(["--mount", "sh", "-c", script, BINARY])
+        .args([first.path(), second.path()]);
+    let shell = Child::start(command);
+    printed(&shell, "passes again", 1);
+    assert!(shell.log().concat().contains("their own --state-file"));
 }

@@ -8,10 +8,11 @@ use super::status::{finding, level};
 use super::*;
 
 pub(super) const EACH_SECOND: &str = "--schedule=* * * * * *";
-const STARTS: &str = "starting the job";
+pub(super) const STARTS: &str = "starting the job";
 pub(super) const SUCCEEDED: &str = "the job succeeded";
+pub(super) const FAILED: &str = "the job failed";
 pub(super) const SKIPPED: &str = "skipped a due time";
-const LEADS_JOB: &str = "this instance leads; waiting for the next due time";
+pub(super) const LEADS_JOB: &str = "this instance leads; waiting for the next due time";
 pub(super) const FINISHES: &str =
     "stopping after the running job has finished; a second signal is passed on to it";
 const HOLDS: &str =
@@ -26,11 +27,11 @@ pub(super) fn events(exec: &Child, message: &str) -> Vec<Value> {
     events.filter(|event| event["message"] == message).collect()
 }
 
-fn time(field: &Value) -> ZonedDateTime {
+pub(super) fn time(field: &Value) -> ZonedDateTime {
     field.as_str().unwrap().parse().unwrap()
 }
 
-fn metric(sidecar: &Child, series: &str) -> Option<f64> {
+pub(super) fn metric(sidecar: &Child, series: &str) -> Option<f64> {
     let text = http::get(sidecar.address("probe"), "/metrics")
         .unwrap()
         .text();
@@ -96,14 +97,19 @@ fn a_wrong_schedule_or_zone_is_refused_at_once() {
 fn a_run_that_outlasts_its_next_time_overlaps_with_nothing_and_the_status_says_so() {
     let (sidecar, address) = patient_sidecar(&[]);
     let script = "echo begin; read line";
-    let mut leader = exec(address, &[EACH_SECOND], script);
+    let directory = tempfile::tempdir().unwrap();
+    let state = format!("--state-file={}/state", directory.path().display());
+    let mut leader = exec(address, &[EACH_SECOND, &state], script);
     leader.logged(STARTS);
     let follower = exec(address, &[EACH_SECOND], script);
 
     until("two times are skipped", || {
         events(&leader, SKIPPED).len() >= 2
     });
-    assert_eq!(level(&sidecar, "skipped run", "had not ended"), "warning");
+    assert_eq!(level(&sidecar, "skipped run", "had not ended"), "trouble");
+    assert!(!passes(&state, &["--last-run"]));
+    let failing = r#"leader_elector_job_failing{election="jobs"}"#;
+    assert_eq!(metric(&sidecar, failing), Some(1.0));
     let series = r#"leader_elector_job_runs_total{election="jobs",result="skipped"}"#;
     assert!(metric(&sidecar, series) >= Some(1.0));
     assert_eq!(printed(&leader, "begin", 1).len(), 1);
@@ -129,7 +135,7 @@ fn a_failed_run_shows_in_status_metrics_and_probe_until_one_succeeds() {
     assert!(passes(&state, &["--last-run"]));
 
     leader.write_line("3");
-    assert_eq!(leader.logged("the job failed")["reason"], "exit code 3");
+    assert_eq!(leader.logged(FAILED)["reason"], "exit code 3");
     assert_eq!(level(&sidecar, "failed run", "exit code 3"), "trouble");
     let failing = r#"leader_elector_job_failing{election="jobs"}"#;
     let last_success = r#"leader_elector_job_last_success_timestamp_seconds{election="jobs"}"#;
@@ -183,7 +189,7 @@ fn a_second_signal_is_passed_on_and_leaves_the_lease_to_expire() {
     leader.signal(Signal::SIGTERM);
 
     assert_eq!(leader.end().code(), Some(143));
-    assert_eq!(leader.logged("the job failed")["reason"], "exit code 143");
+    assert_eq!(leader.logged(FAILED)["reason"], "exit code 143");
     assert!(!is_free(address));
 }
 
@@ -204,7 +210,7 @@ fn all_processes_of_a_run_that_outlasts_the_grace_period_get_sigterm_first() {
         leader.logged("stopping the command")["reason"],
         "the job has not finished within --grace"
     );
-    leader.logged("the job failed");
+    leader.logged(FAILED);
 }
 
 #[test]
@@ -245,7 +251,7 @@ fn a_run_that_a_restart_of_the_sidecar_ends_is_failing_although_another_instance
     printed(&leader, "begin", 1);
     sidecar.signal(Signal::SIGTERM);
     assert!(sidecar.end().success());
-    leader.logged("the job failed");
+    leader.logged(FAILED);
 
     leader.signal(Signal::SIGSTOP);
     let sidecar = start_sidecar(address, &["--ttl=10s"]);

@@ -1,11 +1,13 @@
-//! Runs the two files of the page on scheduled jobs, with a shorter period.
+//! Runs the files of the pages on scheduled jobs and on backups, with a shorter period.
 
 use anyhow::{Result, ensure};
 use testing::free_port;
 
-use super::Reader;
+use super::{Reader, SAVED_LOGS};
 
 const PAGE: &str = "docs/leader-elector/schedule.md";
+const BACKUP_PAGE: &str = "docs/leader-elector/backup.md";
+const UNHEALTHY: &str = "docker compose ps job | grep -c unhealthy";
 const HOSTS: [&str; 3] = ["a", "b", "c"];
 /// Prints the due time of each run of all containers, once per container that has started it.
 const STARTS: &str = "for id in $(docker ps -aq --filter 'name=demo.*-job-'); do docker logs $id 2>&1; done | \
@@ -40,7 +42,47 @@ fn on_one_host_a_failed_run_shows_in_the_health_check() -> Result<()> {
     reader.wait_for(by_hand, "cleared")?;
 
     reader.run("sed -i s/clearsessions/misspelt/ compose.yml; docker compose up -d")?;
-    reader.wait_for("docker compose ps job | grep -c unhealthy", "1")
+    reader.wait_for(UNHEALTHY, "1")?;
+
+    // The next deployment has another user, and no due time soon.
+    reader.run("sed -i s/4711/4712/ compose.override.yml; sed -i 's|\\*/2 .*\\*\"|0 3 29 2 *\"|' compose.yml; docker compose up -d")?;
+    reader.wait_for(UNHEALTHY, "1")?;
+    ensure!(
+        !reader
+            .run("docker compose logs job")?
+            .contains("cannot be written")
+    );
+    reader.run("docker compose exec -T job rm /lock/last-run; docker compose restart job")?;
+    reader.wait_for("docker compose ps job | grep -c '(healthy)'", "3")
+}
+
+#[test]
+fn a_lock_that_only_one_container_sees_is_refused() -> Result<()> {
+    let reader = Reader::new()?;
+    for mount in ["", "-v /tools", "--tmpfs /tools"] {
+        let run = format!(
+            "docker run --rm {mount} leader-elector:0.1.0 exec --lock=/tools -- /leader-elector --version 2>&1; echo $?"
+        );
+        reader.wait_for(&format!("set +e; {run}"), "...mount a named volume...\n2")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_failed_backup_keeps_the_last_dump_and_only_messages_are_archived() -> Result<()> {
+    let reader = Reader::new()?;
+    reader.follow(BACKUP_PAGE)?;
+    reader.run("docker compose exec -T redis redis-cli set cart secret-cart")?;
+    reader.run("sed -i 's|0 3 \\* \\* \\*|*/10 * * * * *|' compose.yml; docker compose up -d")?;
+    let dump = "docker compose exec -T backup sh -c 'zcat /dumps/*.gz' | grep -ac secret-cart";
+    reader.wait_for(dump, "1")?;
+
+    reader.run("docker compose exec -T redis redis-cli config set requirepass new")?;
+    reader.wait_for("docker compose ps backup | grep -c unhealthy", "1")?;
+    reader.wait_for(dump, "1")?;
+    reader.wait_for(SAVED_LOGS, "...the job succeeded...\n...the job failed...")?;
+    ensure!(!reader.run(SAVED_LOGS)?.contains("secret-cart"));
+    Ok(())
 }
 
 /// Each project stands for a host. They reach each other only through their published ports.
