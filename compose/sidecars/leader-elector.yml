@@ -1,4 +1,5 @@
 # Runs leader-elector in the network of the `pod` service, at localhost:4040. Each instance needs a unique --id.
+# For Raft, mount a named volume at /var/lib/leader-elector.
 # docs/fragments.md shows how to use this fragment.
 services:
   leader-elector:
@@ -7,8 +8,6 @@ services:
     environment:
       LEADER_ELECTOR_EXIT_ON_NETWORK_LOSS: "true"
       LEADER_ELECTOR_WATCH_INTERVAL: 2s
-    # Mount a named volume here, so that the state survives `docker compose down`.
-    volumes: ["/var/lib/leader-elector"]
     restart: unless-stopped
     # Must exceed the sidecar's own grace period (--grace).
     stop_grace_period: 30s

@@ -1,4 +1,5 @@
-# log-sidecar in the network of the service `pod`. Mount the directory with log-sidecar.yml at /etc/log-sidecar.
+# log-sidecar in the network of the service `pod`. Mount the directory with log-sidecar.yml at /etc/log-sidecar,
+# and a named volume for the journal at /var/lib/log-sidecar.
 # docs/fragments.md shows how to use this fragment.
 services:
   log-sidecar:
@@ -9,8 +10,6 @@ services:
       LOG_SIDECAR_WATCH_INTERVAL: 2s
       LOG_SIDECAR_CONFIG: /etc/log-sidecar/log-sidecar.yml
       LOG_SIDECAR_STATE_DIR: /var/lib/log-sidecar/journal
-    # The journal. Without a named volume, it is rebuilt from the store after `docker compose down`.
-    volumes: ["/var/lib/log-sidecar"]
     # Log files often belong to the groups root and adm.
     group_add: ["0", "4"]
     # A quarter of the default weight, so the application gets most of a busy CPU. The health check runs with this

@@ -1,5 +1,5 @@
 # The queue of workqueue-worker in the network of the service `pod`, at localhost:8650. Mount the directory with
-# pipeline.yml at /etc/workqueue-worker.
+# pipeline.yml at /etc/workqueue-worker, and a named volume at /workqueue.
 # docs/fragments.md shows how to use this fragment.
 services:
   workqueue-worker:
@@ -10,8 +10,6 @@ services:
       WORKQUEUE_WORKER_WATCH_INTERVAL: 2s
       WORKQUEUE_WORKER_CONFIG: /etc/workqueue-worker/pipeline.yml
     command: ["serve"]
-    # Mount a named volume here, so that items survive `docker compose down`.
-    volumes: ["/workqueue"]
     restart: unless-stopped
     # Longer than the process's own grace period (--grace).
     stop_grace_period: 30s

@@ -22,6 +22,7 @@ spec:
     spec:
       # Otherwise the containers get environment variables for each Service of the namespace.
       enableServiceLinks: false
+      serviceAccountName: app
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true

@@ -42,7 +42,7 @@
 #     kubectl delete pvc -l app=app
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [app.yaml, store]
+resources: [app.yaml, rbac.yaml, store]
 components:
   - ../components/leader-elector-raft
   # Only the Service `leader` needs this component, and with it the API server.

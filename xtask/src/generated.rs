@@ -16,14 +16,12 @@ const SIDECARS: [&str; 5] = [
     "metrics-adapter",
 ];
 /// The further blocks of the chart, each with its file among the components.
-const BLOCKS: [(&str, &str); 8] = [
+const BLOCKS: [(&str, &str); 6] = [
     ("leader-elector-raft", "leader-elector-raft/sidecar.yaml"),
     ("leader-exec", "leader-exec/install.yaml"),
     ("leader-handover", "leader-handover/sidecar.yaml"),
     ("leader-label", "leader-label/sidecar.yaml"),
-    ("leader-pod-token", "leader-pod-token/token.yaml"),
-    ("lease-role", "leader-elector/role.yaml"),
-    ("label-role", "leader-label/role.yaml"),
+    ("metrics-adapter-job", "metrics-adapter/job.yaml"),
     ("pod-monitor", "pod-monitor/pod-monitor.yaml"),
 ];
 

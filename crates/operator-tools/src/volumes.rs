@@ -1,6 +1,6 @@
 //! Reads the mount table to find out whether a data directory outlives its container.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use processes::MountTable;
 use rustix::fs::{StatVfsMountFlags, statvfs};
@@ -27,6 +27,37 @@ pub fn transient_place(dir: &Path) -> Option<&'static str> {
 pub fn private_place(dir: &Path) -> Option<&'static str> {
     let is_shared = || statvfs(dir).is_ok_and(|it| !it.f_flag.contains(StatVfsMountFlags::NODEV));
     transient_place(dir).filter(|place| *place != ON_TMPFS || !is_shared())
+}
+
+/// A data directory is on the root file system of a read-only container.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{0} is on no volume, and the container is read-only; in Compose, add \"state:{0}\" to the `volumes` of this \
+     service, and `state: {{}}` to those of the project"
+)]
+pub struct MissingVolume(PathBuf);
+
+/// Makes sure that a read-only container has a volume for a data directory, which need not exist yet.
+///
+/// # Errors
+/// It has none. The error names the directory that the image has prepared for one.
+pub fn ensure_mounted(dir: &Path) -> Result<(), MissingVolume> {
+    let dir = std::path::absolute(dir).unwrap_or_default();
+    let Some(existing) = dir.ancestors().find_map(|dir| dir.canonicalize().ok()) else {
+        return Ok(());
+    };
+    let root = Path::new("/");
+    let is_read_only =
+        statvfs(&existing).is_ok_and(|it| it.f_flag.contains(StatVfsMountFlags::RDONLY));
+    let is_on_root = || {
+        MountTable::read()
+            .containing(&existing)
+            .is_some_and(|it| it.point == root)
+    };
+    if !is_read_only || !is_on_root() {
+        return Ok(());
+    }
+    Err(MissingVolume(if existing == root { dir } else { existing }))
 }
 
 fn place_in(

@@ -198,11 +198,21 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     handle.check("quorum", critical, second / 4, second, move || {
         std::future::ready(backend_of_check.ready().map_err(Unhealthy::new))
     });
+    let label_obstacle =
+        (config.label).map(|label| LeaderLabel::start(&handle, Arc::clone(&agent), label));
     if !config.api.ready_needs_quorum {
-        match group.and_then(|group| group.rollout_gate()) {
-            Some(raft) => handle.set_pod_readiness(move || raft.pod_readiness()),
-            None => handle.set_pod_readiness(|| PodReadiness::Ready),
-        }
+        let backend = Arc::clone(&backend);
+        let rollout_gate = group.and_then(|group| group.rollout_gate());
+        handle.set_pod_readiness(move || {
+            let obstacle = backend
+                .access_obstacle()
+                .or_else(|| label_obstacle.as_ref()?());
+            match (obstacle, &rollout_gate) {
+                (Some(reason), _) => PodReadiness::Waiting(reason),
+                (None, Some(raft)) => raft.pod_readiness(),
+                (None, None) => PodReadiness::Ready,
+            }
+        });
     }
     api::admin::add_to(&handle, Arc::clone(&agent), runtime.clone());
     info!(%http, backend = backend.name(), id = &*config.agent.id, "listening");
@@ -217,9 +227,6 @@ fn run(loaded: &Loaded<Args>, config: Config) -> anyhow::Result<ExitCode> {
     handle.spawn("api port", Arc::clone(&work).close_at_end(listener));
     if let Some(config) = config.campaign {
         handle.spawn("campaign", campaign::run(Arc::clone(&agent), config));
-    }
-    if let Some(config) = config.label {
-        LeaderLabel::start(&handle, Arc::clone(&agent), config);
     }
     handle.spawn("state", Arc::clone(&work).follow_states());
     handle.set_ready(true);

@@ -296,6 +296,11 @@ pub trait Backend: Send + Sync {
     /// The reason why not.
     fn ready(&self) -> Result<(), NotReady>;
 
+    /// Why a new pod must stay unready, because it has not proved that it may use the store.
+    fn access_obstacle(&self) -> Option<String> {
+        None
+    }
+
     /// How often the store went back to an older state, for example because a backup was restored.
     fn rewinds(&self) -> u64 {
         0

@@ -18,6 +18,7 @@ use tracing::{info, warn};
 use self::plan::{Change, Leadership, LeaseAnnotation};
 use self::pods::{PodError, Pods};
 use crate::agent::{Agent, ObservedElection};
+use crate::backend::kubernetes::FirstAccess;
 use crate::config::LabelConfig;
 
 /// How often the leader's sidecar compares the labels with the election, although the election has not changed.
@@ -45,19 +46,26 @@ struct Health {
     /// because the Service still reaches the leader.
     access: Result<(), Unhealthy>,
     last_update: Result<(), Unhealthy>,
+    first_access: FirstAccess,
 }
 
 // === impl LeaderLabel ===
 
 impl LeaderLabel {
-    /// Adds the health checks, and starts the task on the current runtime.
-    pub(crate) fn start(handle: &Handle, agent: Arc<Agent>, config: LabelConfig) {
+    /// Adds the health checks, and starts the task on the current runtime. The returned function tells why a new pod must
+    /// stay unready.
+    pub(crate) fn start(
+        handle: &Handle,
+        agent: Arc<Agent>,
+        config: LabelConfig,
+    ) -> impl Fn() -> Option<String> + use<> {
         let not_yet = Err(Unhealthy::new(
             "the label of this pod has not been checked yet",
         ));
         let health = Arc::new(Mutex::new(Health {
             access: not_yet.clone(),
             last_update: not_yet,
+            first_access: FirstAccess::Untried,
         }));
         add_check(handle, "pod-access", Critical::Yes, &health, |it| {
             it.access.clone()
@@ -70,10 +78,11 @@ impl LeaderLabel {
             agent,
             pods: Pods::new(&config),
             config,
-            health,
+            health: Arc::clone(&health),
             is_first_update: true,
         };
         handle.spawn("leader-label", label.run());
+        move || health.lock().first_access.obstacle()
     }
 
     /// Updates the labels after each change of the election, and at intervals. Never returns.
@@ -191,6 +200,13 @@ impl LeaderLabel {
     /// Stores the result of an update for the health checks, and logs a new failure.
     fn report(&self, result: Result<(), PodError>) {
         let mut health = self.health.lock();
+        health.first_access.note(match &result {
+            Ok(()) => FirstAccess::Granted,
+            Err(error @ (PodError::Refused(_) | PodError::Unauthorized(_))) => {
+                FirstAccess::Denied(error.to_string())
+            }
+            Err(_) => FirstAccess::Unavailable,
+        });
         let error = match result {
             Ok(()) => {
                 health.access = Ok(());

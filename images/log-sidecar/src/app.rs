@@ -170,6 +170,7 @@ fn run(loaded: &Loaded<Args>, config: Config, mode: Mode) -> Result<ExitCode> {
 /// unavailable.
 fn open(config: Config, runtime: tokio::runtime::Handle) -> Result<(Tailer, KnownFiles)> {
     local::ensure_descriptors()?;
+    management::volumes::ensure_mounted(&config.state)?;
     let store = Remote::new(&config.store, runtime)?.with_write_only(config.is_write_only);
     let (medium, mut recorded): (Box<dyn Medium>, _) = match opened(&config) {
         Ok((dir, recorded)) => (Box::new(dir), recorded),

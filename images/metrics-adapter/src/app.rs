@@ -242,7 +242,10 @@ fn run(loaded: &Loaded<Args>, request: Request, config: Config) -> anyhow::Resul
     handle.set_pod_readiness(|| PodReadiness::Ready);
     handle.set_ready(true);
     let ingest = app.ingest.clone();
-    let reason = handle.run(Arc::new(Work { app }));
+    let reason = handle.run(Arc::new(Work {
+        app,
+        awaits_scrape: loaded.args.await_scrape,
+    }));
     if let Some(ingest) = ingest {
         ingest.join();
         ingest.log_unscraped();

@@ -227,18 +227,23 @@ impl Ingest {
 
     /// Records that a response has all series, with the values of at least this many lines.
     pub(crate) fn set_scraped(&self, lines: u64) {
-        self.scraped_lines.fetch_max(lines, Ordering::Relaxed);
+        self.scraped_lines.fetch_max(lines, Ordering::SeqCst);
+    }
+
+    /// The number of lines that no response has shown.
+    pub(crate) fn unscraped_lines(&self) -> u64 {
+        let scraped = self.scraped_lines.load(Ordering::SeqCst);
+        self.lines() - scraped
     }
 
     /// Warns about lines that no response has shown. Must be called after the reader has ended.
     pub(crate) fn log_unscraped(&self) {
-        let scraped = self.scraped_lines.load(Ordering::Relaxed);
-        let lines = self.lines() - scraped;
+        let lines = self.unscraped_lines();
         if lines > 0 {
             tracing::warn!(
                 lines,
                 "exiting with pushed samples that were never scraped; to wait for a last scrape, \
-                 set --pre-drain above the scrape interval"
+                 set --await-scrape, with a --grace above the scrape interval"
             );
         }
     }

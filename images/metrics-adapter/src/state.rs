@@ -37,6 +37,8 @@ pub(crate) struct AppState {
     pub counters: Counters,
     /// Whether scrapes are refused because of a pause.
     pub is_paused: AtomicBool,
+    /// Whether the metrics port is only open for the last scrape of a drain.
+    pub closes_after_scrape: AtomicBool,
     /// Responses that are being sent.
     pub sending: LargeResponses,
     pub renders: Semaphore,
@@ -120,12 +122,31 @@ impl AppState {
             started,
             counters: Counters::default(),
             is_paused: AtomicBool::new(false),
+            closes_after_scrape: AtomicBool::new(false),
             sending: LargeResponses::default(),
             renders: Semaphore::new(RENDERS_MAX),
             logged_names: Mutex::default(),
             last_omitted: Mutex::default(),
             live: Mutex::new(Arc::new(live)),
         })
+    }
+
+    /// Whether a drain waits for a scrape of the last pushed samples.
+    pub(crate) fn awaits_last_scrape(&self) -> bool {
+        let has_unscraped = || {
+            self.ingest
+                .as_ref()
+                .is_some_and(|it| it.unscraped_lines() > 0)
+        };
+        self.closes_after_scrape.load(Ordering::SeqCst) && has_unscraped()
+    }
+
+    /// Closes the metrics port if a drain has kept it open for a scrape that is no longer needed.
+    pub(crate) fn close_if_scraped(&self) {
+        if self.closes_after_scrape.load(Ordering::SeqCst) && !self.awaits_last_scrape() {
+            self.closes_after_scrape.store(false, Ordering::SeqCst);
+            self.listener.close();
+        }
     }
 
     /// The active configuration.

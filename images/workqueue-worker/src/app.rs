@@ -135,6 +135,12 @@ fn serve(loaded: &Loaded<Args>, role: Role) -> Result<ExitCode> {
         Role::Worker => None,
     };
     let tokens = args.read_tokens()?;
+    if config
+        .as_ref()
+        .is_some_and(|config| !args.is_shared() || config.blobs.is_none())
+    {
+        management::volumes::ensure_mounted(&state)?;
+    }
 
     let handle = Builder::new(IMAGE, &loaded.shared)?
         .effective(loaded.effective.clone())

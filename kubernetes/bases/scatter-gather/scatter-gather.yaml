@@ -23,7 +23,6 @@ spec:
           image: scatter-gather:0.1.0
           env:
             - {name: SCATTER_GATHER_CONFIG, value: /etc/scatter-gather/routes.yml}
-            - {name: SCATTER_GATHER_LISTEN, value: ":8080"}
             - {name: SCATTER_GATHER_WATCH_INTERVAL, value: 1s}
           ports:
             - {name: http, containerPort: 8080}

@@ -16,7 +16,6 @@ spec:
             - {name: AMBASSADOR_PROXY_CONFIG, value: /etc/ambassador-proxy/nutcracker.yml}
             - {name: AMBASSADOR_PROXY_WATCH_INTERVAL, value: 1s}
             - {name: AMBASSADOR_PROXY_PRE_DRAIN, value: 0s}
-            - {name: AMBASSADOR_PROXY_STATS_ADDR, value: "::"}
           ports:
             - {name: proxy-probe, containerPort: 9621}
             - {name: proxy-stats, containerPort: 22222}

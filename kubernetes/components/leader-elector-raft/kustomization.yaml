@@ -24,14 +24,3 @@ patches:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/leader-elector in (enabled,explicit)
       annotationSelector: container-patterns/group
-  # The group needs no Lease objects.
-  - patch: |
-      $patch: delete
-      apiVersion: rbac.authorization.k8s.io/v1
-      kind: Role
-      metadata: {name: leader-elector}
-  - patch: |
-      $patch: delete
-      apiVersion: rbac.authorization.k8s.io/v1
-      kind: RoleBinding
-      metadata: {name: leader-elector}

@@ -3,14 +3,14 @@
 #
 #   components: [patterns/kubernetes/components/leader-elector]
 #
-# The application sends its requests to localhost:4040. Leases are stored as Kubernetes Lease objects.
+# The application sends its requests to localhost:4040. Leases are stored as Kubernetes Lease objects,
+# so the pod needs its own ServiceAccount, with the Role of docs/kubernetes.md.
 # For further settings, put the file leader-elector.yml into a ConfigMap named leader-elector.
 # The included component leader-exec runs a program such as cron only in the pod that leads.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
-components: [../internal/include-exec, ../internal/open-cronjobs]
+components: [../leader-exec, ../internal/open-cronjobs]
 transformers: [../internal/close-cronjobs]
-resources: [account.yaml, role.yaml]
 configurations: [names.yaml]
 patches:
   - path: sidecar.yaml

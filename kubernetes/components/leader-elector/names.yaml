@@ -1,9 +1,6 @@
 # These fields hold the names of objects, so `namePrefix` and `nameSuffix` must change them too.
 # An election is named after its workload, and so is the Lease that a Role allows.
 nameReference:
-  - kind: ServiceAccount
-    fieldSpecs:
-      - {kind: Secret, path: metadata/annotations/kubernetes.io\/service-account.name}
   - kind: Deployment
     fieldSpecs:
       - {kind: Deployment, path: spec/template/metadata/annotations/container-patterns\/election}

@@ -24,7 +24,7 @@ spec:
             - {name: LEADER_ELECTOR_PRE_DRAIN, value: 0s}
           ports:
             - {name: elector-probe, containerPort: 9611}
-          # The application starts and stays in its Services, whatever the state of the election.
+          # The application starts whatever the state of the election, and stays in its Services through an outage.
           startupProbe:
             httpGet: {path: /livez, port: elector-probe}
             periodSeconds: 1
@@ -64,12 +64,11 @@ spec:
                       fieldRef: {fieldPath: "metadata.annotations['container-patterns/empty']"}
               - configMap: {name: leader-elector, optional: true}
               - secret: {name: leader-elector, optional: true}
+        # Only the sidecar mounts this volume, which works with `automountServiceAccountToken: false` too.
         - name: leader-elector-token
-          secret:
-            secretName: leader-elector-token
-            # Without the Secret, the application starts and the sidecar waits for its token.
-            optional: true
-            items:
-              - {key: token, path: token}
-              - {key: ca.crt, path: ca.crt}
-              - {key: namespace, path: namespace}
+          projected:
+            sources:
+              - serviceAccountToken: {path: token}
+              - configMap: {name: kube-root-ca.crt}
+              - downwardAPI:
+                  items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]

@@ -1,5 +1,6 @@
 # Keeps the label `container-patterns/leader: "true"` on the pod that leads, so that a Service can
-# select it. Name this component after leader-elector or leader-elector-raft. See docs/kubernetes.md for details.
+# select it. Name this component after leader-elector or leader-elector-raft. The Role of the pod must allow
+# `list` and `patch` on pods. See docs/kubernetes.md for details.
 #
 #   components:
 #     - patterns/kubernetes/components/leader-elector
@@ -8,7 +9,6 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components: [../internal/open-cronjobs]
 transformers: [../internal/close-cronjobs]
-resources: [role.yaml]
 patches:
   - path: sidecar.yaml
     target:

@@ -10,7 +10,7 @@
 # variables, such as AWS_ACCESS_KEY_ID.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
-components: [../internal/open-cronjobs]
+components: [../internal/open-cronjobs, ../internal/mark-jobs]
 transformers: [../internal/close-cronjobs]
 patches:
   - path: sidecar.yaml
@@ -60,6 +60,16 @@ patches:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/log-sidecar in (enabled,explicit)
       annotationSelector: container-patterns/log-sidecar-config
+  # The sidecars of a Job have only its grace period to deliver what the program has left.
+  - patch: |
+      - {op: add, path: /spec/template/spec/terminationGracePeriodSeconds, value: 300}
+    target:
+      labelSelector: container-patterns/log-sidecar in (enabled,explicit)
+      annotationSelector: container-patterns/job-grace=null
+  - patch: |
+      - {op: remove, path: /metadata/annotations/container-patterns~1job-grace}
+    target:
+      annotationSelector: container-patterns/job-grace
   # The patches do not fit these kinds, so the build fails unless the user has written a sidecar into the pod.
   - patch: |
       - {op: copy, from: /spec, path: /pod}

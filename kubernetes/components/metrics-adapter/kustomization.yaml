@@ -7,7 +7,7 @@
 # For other inputs, put the file metrics-adapter.yml into a ConfigMap named metrics-adapter.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
-components: [../internal/open-cronjobs]
+components: [../internal/open-cronjobs, ../internal/mark-jobs]
 transformers: [../internal/close-cronjobs]
 patches:
   - path: sidecar.yaml
@@ -27,6 +27,20 @@ patches:
       kind: Deployment|StatefulSet|DaemonSet|Job|ReplicaSet
       labelSelector: container-patterns/metrics-adapter in (enabled,explicit)
       annotationSelector: container-patterns/metrics-adapter-config
+  - path: job.yaml
+    target:
+      labelSelector: container-patterns/metrics-adapter in (enabled,explicit)
+      annotationSelector: container-patterns/job-grace
+  # The sidecars of a Job have only its grace period to deliver what the program has left.
+  - patch: |
+      - {op: add, path: /spec/template/spec/terminationGracePeriodSeconds, value: 300}
+    target:
+      labelSelector: container-patterns/metrics-adapter in (enabled,explicit)
+      annotationSelector: container-patterns/job-grace=null
+  - patch: |
+      - {op: remove, path: /metadata/annotations/container-patterns~1job-grace}
+    target:
+      annotationSelector: container-patterns/job-grace
   # The patches do not fit these kinds, so the build fails unless the user has written a sidecar into the pod.
   - patch: |
       - {op: copy, from: /spec, path: /pod}

@@ -23,4 +23,3 @@ resources: [app.yaml, rbac.yaml, ../store]
 components:
   - ../../components/leader-elector
   - ../../components/leader-label
-  - ../../components/leader-pod-token

@@ -35,8 +35,7 @@ spec:
                 "value": "/etc/ambassador-proxy/nutcracker.yml"
               }),
               dyn({"name": "AMBASSADOR_PROXY_WATCH_INTERVAL", "value": "1s"}),
-              dyn({"name": "AMBASSADOR_PROXY_PRE_DRAIN", "value": "0s"}),
-              dyn({"name": "AMBASSADOR_PROXY_STATS_ADDR", "value": "::"})
+              dyn({"name": "AMBASSADOR_PROXY_PRE_DRAIN", "value": "0s"})
             ]),
             "image": dyn("ambassador-proxy:0.1.0"),
             "livenessProbe": dyn({

@@ -115,7 +115,9 @@ spec:
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/memory", value: object.metadata.?annotations[?"container-patterns/log-sidecar-memory-limit"].value()}] : []) +
           object.spec.containers[0].?volumeMounts.orValue([])
             .filter(it, !has(it.subPath) && !has(it.subPathExpr) && !it.?readOnly.orValue(false))
-            .map(it, JSONPatch{op: "add", path: "/spec/initContainers/0/volumeMounts/-", value: {"name": it.name, "mountPath": it.mountPath}})
+            .map(it, JSONPatch{op: "add", path: "/spec/initContainers/0/volumeMounts/-", value: {"name": it.name, "mountPath": it.mountPath}}) +
+          ("job-name" in object.metadata.labels && object.spec.?terminationGracePeriodSeconds.orValue(30) == 30 ?
+            [JSONPatch{op: "add", path: "/spec/terminationGracePeriodSeconds", value: 300}] : [])
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicyBinding

@@ -112,7 +112,13 @@ spec:
           (object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-request"].hasValue() ?
             [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/requests/memory", value: object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-request"].value()}] : []) +
           (object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-limit"].hasValue() ?
-            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/memory", value: object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-limit"].value()}] : [])
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/resources/limits/memory", value: object.metadata.?annotations[?"container-patterns/metrics-adapter-memory-limit"].value()}] : []) +
+          ("job-name" in object.metadata.labels ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/env/-", value: {"name": "METRICS_ADAPTER_AWAIT_SCRAPE", "value": "true"}}] : []) +
+          ("job-name" in object.metadata.labels ?
+            [JSONPatch{op: "add", path: "/spec/initContainers/0/env/-", value: {"name": "METRICS_ADAPTER_GRACE", "value": "75s"}}] : []) +
+          ("job-name" in object.metadata.labels && object.spec.?terminationGracePeriodSeconds.orValue(30) == 30 ?
+            [JSONPatch{op: "add", path: "/spec/terminationGracePeriodSeconds", value: 300}] : [])
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicyBinding

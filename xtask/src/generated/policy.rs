@@ -88,14 +88,7 @@ fn patches(name: &str) -> Vec<String> {
         when("!has(object.spec.volumes)", &add("/spec/volumes", "[]")),
         add(SIDECAR, &literal(&spec["initContainers"][0])),
     ];
-    // A policy cannot create the shared account, so the elector uses that of the pod.
-    let token = &pod_spec("leader-pod-token/token.yaml")["volumes"][0];
     for volume in spec["volumes"].as_array().expect("volumes") {
-        let volume = if volume["name"] == token["name"] {
-            token
-        } else {
-            volume
-        };
         patches.push(add("/spec/volumes/-", &literal(volume)));
     }
     if let Some(shares) = spec.get("shareProcessNamespace") {
@@ -119,6 +112,7 @@ fn patches(name: &str) -> Vec<String> {
         patches.extend(resource_patches(name, resource, default_request));
     }
     patches.extend(own_patches(name));
+    patches.extend(job_patches(name));
     patches
 }
 
@@ -173,6 +167,28 @@ fn own_patches(name: &str) -> Vec<String> {
   .filter(it, !has(it.subPath) && !has(it.subPathExpr) && !it.?readOnly.orValue(false))
   .map(it, JSONPatch{{op: "add", path: "{SIDECAR}/volumeMounts/-", value: {{"name": it.name, "mountPath": it.mountPath}}}})"#
         )],
+        _ => Vec::new(),
+    }
+}
+
+/// Gives the sidecars of a Job the time to deliver what its program has left.
+fn job_patches(name: &str) -> Vec<String> {
+    const IS_JOB: &str = r#""job-name" in object.metadata.labels"#;
+    // The API server has already put its default in the place of a missing grace period.
+    let grace = when(
+        &format!("{IS_JOB} && object.spec.?terminationGracePeriodSeconds.orValue(30) == 30"),
+        &add("/spec/terminationGracePeriodSeconds", "300"),
+    );
+    match name {
+        "log-sidecar" => vec![grace],
+        "metrics-adapter" => {
+            let spec = pod_spec("metrics-adapter/job.yaml");
+            let variables = spec["initContainers"][0]["env"]
+                .as_array()
+                .expect("variables");
+            let set = |it| when(IS_JOB, &add(&format!("{SIDECAR}/env/-"), &literal(it)));
+            variables.iter().map(set).chain([grace]).collect()
+        }
         _ => Vec::new(),
     }
 }

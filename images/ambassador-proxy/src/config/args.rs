@@ -89,7 +89,7 @@ pub(crate) struct Args {
     pub stats_port: u16,
 
     /// IP address of the statistics port. :: serves both IPv4 and IPv6, and so does :PORT, which replaces --stats-port
-    #[arg(short = 'a', long, value_name = "ADDR", default_value = "0.0.0.0", value_parser = HostOrAddress::parse)]
+    #[arg(short = 'a', long, value_name = "ADDR", default_value = "::", value_parser = HostOrAddress::parse)]
     stats_addr: HostOrAddress,
 
     /// Ignored; accepted for nutcracker compatibility

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use management::{Critical, Handle, Unhealthy};
+use management::{Critical, Handle, Unhealthy, volumes};
 use raft_leases::MemberId;
 use raft_leases::bootstrap::{FencingState, Hello, KnownPeers, PodState, fencing_delay};
 use raft_leases::replica::Options;
@@ -51,7 +51,10 @@ impl Group {
             );
         }
         let mut store: Box<dyn Store> = match &raft.data_dir {
-            Some(directory) => Box::new(DiskStore::open(directory)?),
+            Some(directory) => {
+                volumes::ensure_mounted(directory)?;
+                Box::new(DiskStore::open(directory)?)
+            }
             None => Box::new(MemoryStore::default()),
         };
         let identity = driver::identity(&mut *store, &config.agent.id)?;

@@ -14,6 +14,7 @@ mod account;
 mod backoff;
 mod change;
 mod error;
+mod first_access;
 mod object;
 mod observe;
 mod server;
@@ -34,6 +35,7 @@ pub use self::account::LateAccount;
 pub(crate) use self::account::MissingFile;
 use self::change::WaitMode;
 use self::error::{Error, no_effect};
+pub(crate) use self::first_access::FirstAccess;
 use self::object::Object;
 use self::observe::{FirstRead, LeaseObjects};
 use self::server::Server;
@@ -321,6 +323,10 @@ impl Backend for Kubernetes {
 
     fn ready(&self) -> Result<(), NotReady> {
         self.objects.server.health()
+    }
+
+    fn access_obstacle(&self) -> Option<String> {
+        self.objects.server.access_obstacle()
     }
 
     fn rewinds(&self) -> u64 {

@@ -142,7 +142,7 @@ pub struct ProbeArgs {
     pub state_file: Option<PathBuf>,
 
     /// Check that this command succeeds
-    #[arg(value_name = "COMMAND", trailing_var_arg = true, required_unless_present_any = ["url", "tcp", "last-run"])]
+    #[arg(value_name = "COMMAND", trailing_var_arg = true, required_unless_present_any = ["url", "tcp", "ready", "last-run"])]
     pub command: Vec<OsString>,
 }
 

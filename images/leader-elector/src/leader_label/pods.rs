@@ -34,7 +34,7 @@ pub(super) enum PodError {
     #[error("{0}; --leader-label needs a Role with the verbs list and patch on pods")]
     Refused(String),
     #[error(
-        "the Kubernetes API server rejects the token ({0}); check that its ServiceAccount and its Secret exist"
+        "the Kubernetes API server rejects the token ({0}); check that its ServiceAccount exists"
     )]
     Unauthorized(String),
     #[error("the Kubernetes API server is unavailable: {0}")]

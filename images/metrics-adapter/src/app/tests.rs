@@ -59,6 +59,10 @@ fn sessions_of_probe_targets_are_closed_at_shutdown() {
         .unwrap();
     assert_eq!(snapshot.error, None);
     assert_eq!(fake.calls(methods::CLOSE), []);
-    Work { app }.close();
+    Work {
+        app,
+        awaits_scrape: false,
+    }
+    .close();
     assert_eq!(fake.calls(methods::CLOSE).len(), 1);
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use anyhow::Context;
-use management::Drain;
+use management::{Drain, Load};
 
 use crate::pull::{self, Pulled};
 use crate::state::AppState;
@@ -12,11 +12,25 @@ use crate::state::AppState;
 /// The work that the management interface pauses and drains.
 pub(super) struct Work {
     pub(super) app: Arc<AppState>,
+    /// The flag `--await-scrape`.
+    pub(super) awaits_scrape: bool,
 }
 
 impl Drain for Work {
+    fn load(&self) -> Load {
+        Load {
+            in_flight: self.app.awaits_last_scrape().into(),
+            taken: 0,
+        }
+    }
+
     fn stop_accepting(&self) {
-        self.app.listener.close();
+        if self.awaits_scrape {
+            self.app.closes_after_scrape.store(true, Ordering::SeqCst);
+            self.app.close_if_scraped();
+        } else {
+            self.app.listener.close();
+        }
     }
 
     /// Refuses scrapes. Pushed metrics are still received, because datagrams and deltas would be lost otherwise.
@@ -39,6 +53,7 @@ impl Drain for Work {
     }
 
     fn undrain(&self) -> anyhow::Result<()> {
+        self.app.closes_after_scrape.store(false, Ordering::SeqCst);
         let listener = &self.app.listener;
         listener.reopen().with_context(|| listener.addr())
     }

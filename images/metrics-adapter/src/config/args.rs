@@ -31,6 +31,10 @@ pub struct Args {
     #[arg(long, value_name = "[HOST]:PORT", value_delimiter = ',', value_parser = listen_address)]
     pub otlp_listen: Vec<String>,
 
+    /// At shutdown, wait within --grace until a scrape has taken the last pushed samples, as a Job needs
+    #[arg(long)]
+    pub await_scrape: bool,
+
     /// Metrics endpoint of another program to merge into ours. NAME becomes its label `input`. Repeatable
     #[arg(long, value_name = "[NAME=]URL", value_delimiter = ',')]
     pub prometheus: Vec<String>,

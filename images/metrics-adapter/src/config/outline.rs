@@ -53,7 +53,13 @@ pub(super) const HELP: Outline = Outline {
         ),
         (
             "Metrics endpoint",
-            &["listen", "metrics-path", "lifecycle", "connections-max"],
+            &[
+                "listen",
+                "metrics-path",
+                "lifecycle",
+                "connections-max",
+                "await-scrape",
+            ],
         ),
         ("JMX", &["naming", "jvm-metrics"]),
         (

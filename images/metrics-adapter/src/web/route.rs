@@ -99,6 +99,7 @@ async fn metrics(app: &AppState, live: &Live, request: &Parts) -> Response {
         ingest.before_showing(rendered.revision).await;
         if shows_all {
             ingest.set_scraped(rendered.pushed_lines);
+            app.close_if_scraped();
         }
     }
     response(app, request, rendered.body, encoding)

@@ -45,3 +45,30 @@ fn an_exit_after_a_scrape_logs_no_loss() {
     let found = warnings(|adapter| assert!(adapter.metrics().contains("\nrows 7")));
     assert!(found.is_empty(), "{found:?}");
 }
+
+#[test]
+fn await_scrape_delays_the_exit_only_until_the_last_samples_are_scraped() {
+    let start = |grace| Adapter::statsd(&["--await-scrape", grace]);
+    let send = |adapter: &Adapter| {
+        let mut stream = TcpStream::connect(adapter.listener("statsd-tcp")).unwrap();
+        stream.write_all(b"rows:7|c\n").unwrap();
+        stream.shutdown(Shutdown::Write).unwrap();
+        assert_eq!(stream.read(&mut [0]).unwrap(), 0);
+    };
+
+    let mut unscraped = start("--grace=1h");
+    send(&unscraped);
+    unscraped.child.signal(Signal::SIGTERM);
+    unscraped.child.logged("new work is refused");
+    assert!(unscraped.metrics().contains("\nrows 7"));
+    assert_eq!(unscraped.child.end().code(), Some(0));
+
+    let mut idle = start("--grace=1h");
+    idle.child.signal(Signal::SIGTERM);
+    assert_eq!(idle.child.end().code(), Some(0));
+
+    let mut forgotten = start("--grace=2s");
+    send(&forgotten);
+    forgotten.child.signal(Signal::SIGTERM);
+    assert_eq!(forgotten.child.end().code(), Some(0));
+}

@@ -11,7 +11,7 @@ use crate::trace::traces_url;
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
     /// Address to listen on for client requests. :PORT serves both IPv4 and IPv6
-    #[arg(long, value_name = "ADDR", default_value = "0.0.0.0:8080", value_parser = listen_address::parse)]
+    #[arg(long, value_name = "ADDR", default_value = "[::]:8080", value_parser = listen_address::parse)]
     pub(crate) listen: SocketAddr,
     /// PEM certificate for serving clients over TLS. Plaintext requests are then rejected
     #[arg(long, value_name = "FILE", requires = "tls_key")]

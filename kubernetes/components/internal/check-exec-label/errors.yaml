@@ -5,4 +5,4 @@ nameReference:
     fieldSpecs:
       - path: leaderExecError/the label leader-exec must be enabled, explicit or disabled
       - path: leaderExecError/the label leader-exec belongs on the workload, not on its pod template
-      - path: leaderExecError/leader-exec needs a command in the first container and in no other; use the label value explicit
+      - path: leaderExecError/leader-exec needs a pod with only one container, which has a command; use the label value explicit

@@ -15,7 +15,13 @@
     {{- include "container-patterns.connect-exec" . }}
   {{- end }}
   {{- if not .values.keepProbes }}
-    {{- include "container-patterns.probes" (dict "application" $application "binary" $binary "wrapsAll" .values.wrapProbes "version" (.state.root.Capabilities).KubeVersion) }}
+    {{- /* Such a probe may be meant to keep followers out of a Service, which a wrapped one would not do. */}}
+    {{- $readiness := (($application.readinessProbe).exec).command }}
+    {{- $isLone := and $readiness (ne (first ($readiness | default (list ""))) $binary) (not ($application.startupProbe).exec) (not ($application.livenessProbe).exec) }}
+    {{- if and $isLone (not .values.wrapProbes) (not .values.service) }}
+      {{- fail (printf "%s.leader-elector: the readiness command of the container %s would pass on followers; set `service: PORT` for a Service of the leader, `keepProbes: true` to keep followers unready, or `wrapProbes: true` if the program gets no requests" .state.key $application.name) }}
+    {{- end }}
+    {{- include "container-patterns.probes" (dict "application" $application "binary" $binary "version" (.state.root.Capabilities).KubeVersion) }}
   {{- else if .values.wrapProbes }}
     {{- fail (printf "%s.leader-elector: keepProbes and wrapProbes contradict each other; remove one" .state.key) }}
   {{- end }}

@@ -18,7 +18,6 @@ spec:
             - {name: AMBASSADOR_PROXY_CONFIG, value: /etc/ambassador-proxy/nutcracker.yml}
             - {name: AMBASSADOR_PROXY_WATCH_INTERVAL, value: 1s}
             - {name: AMBASSADOR_PROXY_PRE_DRAIN, value: 0s}
-            - {name: AMBASSADOR_PROXY_STATS_ADDR, value: "::"}
           ports:
             - {name: proxy-probe, containerPort: 9621}
             - {name: proxy-stats, containerPort: 22222}
@@ -185,13 +184,12 @@ spec:
               - configMap: {name: leader-elector, optional: true}
               - secret: {name: leader-elector, optional: true}
         - name: leader-elector-token
-          secret:
-            secretName: leader-elector-token
-            optional: true
-            items:
-              - {key: token, path: token}
-              - {key: ca.crt, path: ca.crt}
-              - {key: namespace, path: namespace}
+          projected:
+            sources:
+              - serviceAccountToken: {path: token}
+              - configMap: {name: kube-root-ca.crt}
+              - downwardAPI:
+                  items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
 {{- end }}
 
 {{- define "container-patterns.keys.leader-elector" }}
@@ -327,7 +325,7 @@ spec:
 {{- end }}
 
 {{- define "container-patterns.keys.metrics-adapter" }}
-admin-addr admin-socket admin-token-file body-bytes-max connections-max exit-on-network-loss family-series-max grace inputs jvm-metrics label-bytes-max lifecycle limits listen log log-format metrics-path modules naming operate-token-file otlp-listen overflow pod-expect pod-metrics pre-drain probe-addr prometheus pulled-series-max read-token-file replicate replicate-api replicate-max replicate-secret-file save-dir scrape-margin scrape-timeout scrape-timeout-max series-bytes-max series-max stale-max statsd-listen target-scrapes-max target-sessions-max targets watch-interval web
+admin-addr admin-socket admin-token-file await-scrape body-bytes-max connections-max exit-on-network-loss family-series-max grace inputs jvm-metrics label-bytes-max lifecycle limits listen log log-format metrics-path modules naming operate-token-file otlp-listen overflow pod-expect pod-metrics pre-drain probe-addr prometheus pulled-series-max read-token-file replicate replicate-api replicate-max replicate-secret-file save-dir scrape-margin scrape-timeout scrape-timeout-max series-bytes-max series-max stale-max statsd-listen target-scrapes-max target-sessions-max targets watch-interval web
 {{- end }}
 
 {{- define "container-patterns.components.leader-elector-raft" }}
@@ -417,7 +415,7 @@ spec:
             - {name: LEADER_ELECTOR_LEADER_LABEL, value: container-patterns/leader}
 {{- end }}
 
-{{- define "container-patterns.components.leader-pod-token" }}
+{{- define "container-patterns.components.metrics-adapter-job" }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -425,37 +423,11 @@ metadata:
 spec:
   template:
     spec:
-      volumes:
-        - name: leader-elector-token
-          secret: null
-          projected:
-            sources:
-              - serviceAccountToken: {path: token}
-              - configMap: {name: kube-root-ca.crt}
-              - downwardAPI:
-                  items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
-{{- end }}
-
-{{- define "container-patterns.components.lease-role" }}
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  name: leader-elector
-rules:
-  - apiGroups: [coordination.k8s.io]
-    resources: [leases]
-    verbs: [get, list, watch, create, update]
-{{- end }}
-
-{{- define "container-patterns.components.label-role" }}
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  name: leader-label
-rules:
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [list, patch]
+      initContainers:
+        - name: metrics-adapter
+          env:
+            - {name: METRICS_ADAPTER_AWAIT_SCRAPE, value: "true"}
+            - {name: METRICS_ADAPTER_GRACE, value: 75s}
 {{- end }}
 
 {{- define "container-patterns.components.pod-monitor" }}

@@ -13,15 +13,15 @@
     {{- include "container-patterns.raft" . }}
   {{- else }}
     {{- /* Kubernetes cannot limit `create` to a name. */}}
-    {{- $rule := first (include "container-patterns.components.lease-role" . | fromYaml).rules }}
-    {{- $creating := merge (dict "verbs" (list "create")) $rule }}
-    {{- $using := merge (dict "verbs" (without $rule.verbs "create") "resourceNames" (list $election)) $rule }}
+    {{- $leases := dict "apiGroups" (list "coordination.k8s.io") "resources" (list "leases") }}
+    {{- $creating := merge (dict "verbs" (list "create")) $leases }}
+    {{- $using := merge (dict "verbs" (list "get" "list" "watch" "update") "resourceNames" (list $election)) $leases }}
     {{- $_ := set . "rules" (list $creating $using) }}
   {{- end }}
 
   {{- with .values.service }}
     {{- include "container-patterns.apply-component" (list $.addition "leader-label") }}
-    {{- $_ := set $ "rules" (concat $.rules (include "container-patterns.components.label-role" . | fromYaml).rules) }}
+    {{- $_ := set $ "rules" (append $.rules (dict "apiGroups" (list "") "resources" (list "pods") "verbs" (list "list" "patch"))) }}
     {{- $spec := dict "selector" (merge (dict "container-patterns/leader" "true") $.state.selector) "ports" (list (dict "port" .)) }}
     {{- include "container-patterns.add-object" (list $.state "leader" (dict "apiVersion" "v1" "kind" "Service" "spec" $spec)) }}
   {{- end }}
@@ -39,32 +39,14 @@
   {{- include "container-patterns.grant-rules" . }}
 {{- end }}
 
-{{/* Gives the sidecar a token with the permissions in .rules. */}}
+{{/* Gives the pod's ServiceAccount the permissions in .rules. */}}
 {{- define "container-patterns.grant-rules" }}
   {{- $name := printf "%s-elector" .state.name }}
   {{- $account := .state.pod.spec.serviceAccountName | default "default" }}
-  {{- $token := dict }}
-  {{- range .addition.spec.volumes }}
-    {{- if eq .name "leader-elector-token" }}
-      {{- $token = . }}
-    {{- end }}
-  {{- end }}
-
-  {{- if not .rules }}
-    {{- include "container-patterns.patch" (list $token (dict "secret" nil "projected" nil "emptyDir" dict)) }}
-  {{- else if ne $account "default" }}
-    {{- include "container-patterns.apply-component" (list .addition "leader-pod-token") }}
-  {{- else }}
-    {{- /* Unrelated pods share the default account, and must not get these permissions. */}}
-    {{- $account = $name }}
-    {{- $secret := dict "apiVersion" "v1" "kind" "Secret" "type" "kubernetes.io/service-account-token" }}
-    {{- $_ := set $secret "metadata" (dict "annotations" (dict "kubernetes.io/service-account.name" $name)) }}
-    {{- include "container-patterns.add-object" (list .state "elector" (dict "apiVersion" "v1" "kind" "ServiceAccount")) }}
-    {{- include "container-patterns.add-object" (list .state "elector" $secret) }}
-    {{- $_ := set $token.secret "secretName" $name }}
-  {{- end }}
-
   {{- with .rules }}
+    {{- if eq $account "default" }}
+      {{- fail (printf "%s.leader-elector needs permissions that other pods with the ServiceAccount `default` must not get; give the pod its own serviceAccountName" $.state.key) }}
+    {{- end }}
     {{- $group := "rbac.authorization.k8s.io" }}
     {{- $role := dict "apiVersion" (printf "%s/v1" $group) "kind" "Role" "rules" . }}
     {{- $binding := dict "apiVersion" $role.apiVersion "kind" "RoleBinding" "roleRef" (dict "apiGroup" $group "kind" "Role" "name" $name) }}

@@ -8,19 +8,15 @@
     {{- $allowance = add $allowance (int .initialDelaySeconds) (mul (.periodSeconds | default 10) (.failureThreshold | default 3)) }}
   {{- end }}
   {{- $flags := dict "startupProbe" list "livenessProbe" (list (printf "--startup=%ds" $allowance)) "readinessProbe" (list "--ready") }}
-  {{- /* A readiness probe alone may be meant to keep followers out of a Service. */}}
-  {{- $wrapsCommands := or .wrapsAll $startup.exec $liveness.exec }}
 
   {{- range $key, $probe := pick .application "startupProbe" "livenessProbe" "readinessProbe" }}
     {{- $wrapper := concat (list $.binary "probe") (get $flags $key) }}
     {{- if ($probe).exec }}
-      {{- if and $wrapsCommands (ne (first $probe.exec.command) $.binary) }}
+      {{- if ne (first $probe.exec.command) $.binary }}
         {{- $_ := set $probe "exec" (dict "command" (concat $wrapper (list "--") $probe.exec.command)) }}
       {{- end }}
-    {{- else if and $probe $.wrapsAll }}
+    {{- else if $probe }}
       {{- include "container-patterns.wrap-network-probe" (dict "application" $.application "probe" $probe "wrapper" $wrapper "version" $.version) }}
-    {{- else }}
-      {{- $_ := unset $.application $key }}
     {{- end }}
   {{- end }}
 {{- end }}

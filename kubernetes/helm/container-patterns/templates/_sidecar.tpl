@@ -15,6 +15,9 @@ with these members:
   {{- if has .name (list "leader-elector" "log-sidecar" "container-init") }}
     {{- include (printf "container-patterns.%s" .name) . }}
   {{- end }}
+  {{- if hasSuffix "Job" .state.workload.kind }}
+    {{- include "container-patterns.finish-job" . }}
+  {{- end }}
   {{- include "container-patterns.override" . }}
 
   {{- $pod := .state.pod.spec }}
@@ -31,6 +34,16 @@ with these members:
     {{- $_ := unset $added $key }}
   {{- end }}
   {{- include "container-patterns.patch" (list .state.pod .addition) }}
+{{- end }}
+
+{{/* Gives the sidecars of a Job the time to deliver what its program has left. */}}
+{{- define "container-patterns.finish-job" }}
+  {{- if eq .name "metrics-adapter" }}
+    {{- include "container-patterns.apply-component" (list .addition "metrics-adapter-job") }}
+  {{- end }}
+  {{- if and (has .name (list "metrics-adapter" "log-sidecar")) (kindIs "invalid" .state.pod.spec.terminationGracePeriodSeconds) }}
+    {{- $_ := set .state.pod.spec "terminationGracePeriodSeconds" 300 }}
+  {{- end }}
 {{- end }}
 
 {{/* Applies the user's image, resources, security context and variables. */}}

@@ -10,7 +10,7 @@ services:
     extends: {file: patterns/compose/sidecars/metrics-adapter.yml, service: metrics-adapter}
   logs:
     extends: {file: patterns/compose/sidecars/log-sidecar.yml, service: log-sidecar}
-    volumes: ["logs:/logs:ro", "./log-sidecar:/etc/log-sidecar:ro"]
+    volumes: ["logs:/logs:ro", "./log-sidecar:/etc/log-sidecar:ro", "journal:/var/lib/log-sidecar"]
   app:
     image: ${PYTHON_IMAGE:-python:3.12-slim}
     command: [env, PYTHONPATH=/app/packages, python3, /app/shop.py]
@@ -21,4 +21,4 @@ services:
     network_mode: service:pod
     depends_on: {cache: {condition: service_healthy}, metrics: {condition: service_healthy}, logs: {condition: service_started}}
   redis: {image: "${REDIS_IMAGE:-redis:7.2}", command: [redis-server, --protected-mode, "no"]}
-volumes: {logs: {}}
+volumes: {logs: {}, journal: {}}

@@ -4,7 +4,7 @@ services:
     ports: ["127.0.0.1::8000"]
   logs:
     extends: {file: patterns/compose/sidecars/log-sidecar.yml, service: log-sidecar}
-    volumes: ["logs:/logs:ro", "./log-sidecar:/etc/log-sidecar:ro"]
+    volumes: ["logs:/logs:ro", "./log-sidecar:/etc/log-sidecar:ro", "journal:/var/lib/log-sidecar"]
     group_add: ["101"]
   app:
     image: ${NGINX_IMAGE:-nginx:1.27}
@@ -15,4 +15,4 @@ services:
     volumes: [".:/app:ro", "logs:/logs"]
     network_mode: service:pod
     depends_on: [logs]
-volumes: {logs: {}}
+volumes: {logs: {}, journal: {}}

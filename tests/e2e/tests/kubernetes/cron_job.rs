@@ -1,13 +1,10 @@
 //! Runs the CronJob of docs/kubernetes.md beside a Prometheus with the scrape job of docs/alerts.md.
 
-use std::path::PathBuf;
-
 use anyhow::{Context, Result, ensure};
-use e2e::kubernetes::{self, Namespace, Node, Pod, TOOLS_IMAGE, until};
-use serde_json::Value;
-use testing::{Child, child, free_address, http};
+use e2e::kubernetes::{self, Namespace, Pod, TOOLS_IMAGE, until};
 
 use crate::manual::block;
+use crate::prometheus::{self, Prometheus};
 
 const KUSTOMIZATION: &str = "
 resources: [report.yaml]
@@ -17,22 +14,17 @@ configMapGenerator: [{name: report-metrics, files: [metrics-adapter.yml]}]
 
 const EVERY_MINUTE: (&str, &str) = ("0 * * * *", "* * * * *");
 /// A program that sends one counter, and exits at once.
-const COUNT: &str = "echo \"failed_rows:7|c\" >/dev/udp/127.0.0.1/8125";
-const RESTRICTED: &str = "securityContext: {runAsNonRoot: true, runAsUser: 1000, seccompProfile: {type: RuntimeDefault}, \
+pub(crate) const COUNT: &str = "echo \"failed_rows:7|c\" >/dev/udp/127.0.0.1/8125";
+pub(crate) const RESTRICTED: &str = "securityContext: {runAsNonRoot: true, runAsUser: 1000, seccompProfile: {type: RuntimeDefault}, \
     allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}";
 
 #[test]
 fn the_cron_job_recovers_from_a_typo_and_its_last_counter_reaches_prometheus() -> Result<()> {
     // The network of the node has no route to the packages.
-    let program = install_prometheus()?;
+    let program = prometheus::install()?;
 
     kubernetes::test(|namespace| {
-        let dir = tempfile::tempdir()?;
-        std::fs::write(dir.path().join("prometheus.yml"), scrape_config(namespace)?)?;
-        let address = free_address();
-        let mut command = child::command(program, &[format!("--web.listen-address={address}")]);
-        command.current_dir(&dir);
-        let _prometheus = Child::start(command);
+        let prometheus = Prometheus::start(&program, namespace)?;
 
         apply_cron_job(namespace, "upd", COUNT, &[EVERY_MINUTE, ("3000", "40")])?;
         until("a run to report the typo", || {
@@ -44,15 +36,7 @@ fn the_cron_job_recovers_from_a_typo_and_its_last_counter_reaches_prometheus() -
 
         apply_cron_job(namespace, "udp", COUNT, &[EVERY_MINUTE])?;
         wait_for_job(namespace, "Failed")?;
-        let query = block("promql", "failed_rows")?;
-        let query = query.trim().replace('[', "%5B").replace(']', "%5D");
-        until("the counter in Prometheus", || {
-            let response = http::get(address, &format!("/api/v1/query?query={query}"))?;
-            let response: Value = serde_json::from_str(&response.text())?;
-            let value = &response["data"]["result"][0]["value"][1];
-            ensure!(value == "7", "{response}");
-            Ok(())
-        })?;
+        prometheus.wait_for_failed_rows("7")?;
         wait_for_job(namespace, "Complete")
     })
 }
@@ -60,9 +44,10 @@ fn the_cron_job_recovers_from_a_typo_and_its_last_counter_reaches_prometheus() -
 #[test]
 fn neither_crashes_of_the_sidecar_nor_an_eviction_change_the_result() -> Result<()> {
     kubernetes::test(|namespace| {
-        let program = "until [ -e /dev/shm/end ]; do sleep 0.2; done; sleep 2";
+        // The sample keeps the adapter running after the program.
+        let program = format!("until [ -e /dev/shm/end ]; do sleep 0.2; done; {COUNT}; sleep 2");
         let suspended = ("  schedule:", "  suspend: true\n  schedule:");
-        apply_cron_job(namespace, "udp", program, &[suspended])?;
+        apply_cron_job(namespace, "udp", &program, &[suspended])?;
         namespace.kubectl(&["create", "job", "run", "--from=cronjob/report"])?;
         let mut pod = namespace.ready_pods("job-name", 1)?.remove(0);
         for _ in 0..2 {
@@ -116,35 +101,4 @@ fn wait_for_job(namespace: &Namespace, condition: &str) -> Result<()> {
         ensure!(conditions.contains(condition), "{conditions}");
         Ok(())
     })
-}
-
-/// Returns the path of a Prometheus that can discover pods, which Debian's build cannot. With a node, it is installed.
-fn install_prometheus() -> Result<PathBuf> {
-    let prefix = testing::cache_dir().join("prometheus");
-    let program = prefix.join("bin/prometheus");
-    if std::env::var_os(Node::VARIABLE).is_some() && !program.exists() {
-        let mut create = testing::needs::command("micromamba");
-        create.args(["create", "--yes", "--prefix"]).arg(&prefix);
-        create.args(["--override-channels", "--channel", "conda-forge"]);
-        testing::python::checked(create.arg("prometheus=2.34"))?;
-    }
-    Ok(program)
-}
-
-/// The manual's scrape job, with the default interval of one minute. It finds only the pods of this namespace.
-fn scrape_config(namespace: &Namespace) -> Result<String> {
-    let page = testing::readme::read("docs/alerts.md");
-    let config = page
-        .split("```")
-        .filter_map(|it| it.strip_prefix("yaml\n"))
-        .find(|it| it.contains("kubernetes_sd_configs"))
-        .context("docs/alerts.md has no scrape job for Kubernetes")?;
-
-    let node = std::env::var_os(Node::VARIABLE).context("there is no node")?;
-    let discovery = format!(
-        "role: pod, kubeconfig_file: '{}/kubeconfig', namespaces: {{names: [{}]}}",
-        node.display(),
-        namespace.name()
-    );
-    Ok(config.replace("role: pod", &discovery))
 }

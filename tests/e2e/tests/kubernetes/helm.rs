@@ -152,9 +152,8 @@ fn a_stateful_set_with_raft_has_a_service_for_its_leader() -> Result<()> {
         for ttl in ["10s", "12s"] {
             let elector =
                 format!("{{raft: true, exec: beat, service: 7001, config: {{ttl: {ttl}}}}}");
-            let values = format!(
-                "{RESTRICTED}replicaCount: 3\nserviceAccount: {{create: false}}\nsidecars: {{leader-elector: {elector}}}"
-            );
+            let values =
+                format!("{RESTRICTED}replicaCount: 3\nsidecars: {{leader-elector: {elector}}}");
             namespace.install(&chart, "one", &values)?;
             namespace.rolled_out("statefulset/one-shop")?;
             only_singleton(&namespace.ready_pods(&selector("one"), 3)?)?;

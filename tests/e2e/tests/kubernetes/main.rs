@@ -7,6 +7,7 @@
 mod components;
 mod cron_job;
 mod helm;
+mod jobs;
 mod leader_exec;
 mod leader_service;
 mod leaders;
@@ -14,6 +15,7 @@ mod manual;
 mod nodes;
 mod policies;
 mod probes;
+mod prometheus;
 mod raft;
 mod recipes;
 mod replicas;

@@ -67,6 +67,7 @@ fn only_labelled_pods_get_working_sidecars() -> Result<()> {
     kubernetes::test(|namespace| {
         install_policies(namespace)?;
         check_rollout(namespace)?;
+        check_job(namespace)?;
         let chart = Chart::for_each_helm()?.pop().context("Helm")?;
         chart.edit("templates/deployment.yaml", |text| {
             text.replace("imagePullPolicy:", COMMAND)
@@ -100,6 +101,29 @@ fn only_labelled_pods_get_working_sidecars() -> Result<()> {
         })
         .map(drop)
     })
+}
+
+/// Only the pod of a Job gets time to deliver, and only if it has the default grace period.
+fn check_job(namespace: &Namespace) -> Result<()> {
+    for (labels, grace, expected) in [
+        (",job-name=a", 30, "300 true"),
+        (",job-name=a", 40, "40 true"),
+        ("", 30, "30"),
+    ] {
+        let pod = namespace.kubectl(&[
+            "run",
+            "trial",
+            "--namespace=default",
+            "--dry-run=server",
+            "--output=jsonpath={.spec.terminationGracePeriodSeconds} {..env[?(@.name==\"METRICS_ADAPTER_AWAIT_SCRAPE\")].value}",
+            "--image",
+            TOOLS_IMAGE,
+            &format!("--labels=container-patterns/metrics-adapter=enabled,container-patterns/log-sidecar=enabled{labels}"),
+            &format!(r#"--overrides={{"spec":{{"terminationGracePeriodSeconds":{grace}}}}}"#),
+        ])?;
+        ensure!(pod.trim() == expected, "{labels} {grace}: {pod}");
+    }
+    Ok(())
 }
 
 /// A revision of an Argo Rollout gets the election of that Rollout, and its annotated resources.

@@ -34,7 +34,7 @@ const TABLE: &[(&str, &str, bool)] = &[
     ("relative/302/agent/kubelet", "", true),
     ("agent/own", "user-agent:own", true),
 ];
-const VALUES: &str = "sidecars: {leader-elector: {exec: singleton, wrapProbes: true}}";
+const VALUES: &str = "sidecars: {leader-elector: {exec: singleton}}";
 /// Port 8001 is open only on the pod's address, and 8002 is closed.
 const SERVER: &str = r#"mkdir /dev/shm/cgi-bin; ln -s /endpoint/e /dev/shm/cgi-bin/e
 httpd -p "$POD_IP:8001" -h /dev/shm; exec httpd -f -p 8000 -h /dev/shm"#;
@@ -83,7 +83,7 @@ fn workload(row: usize) -> String {
     let labels = json!({"app": "probes"});
     let volume =
         json!({"name": "endpoint", "configMap": {"name": "endpoint", "defaultMode": 0o755}});
-    let pod = json!({"initContainers": [server], "containers": containers, "volumes": [volume]});
+    let pod = json!({"serviceAccountName": "one-shop", "initContainers": [server], "containers": containers, "volumes": [volume]});
     json!({
         "apiVersion": "apps/v1",
         "kind": "Deployment",

@@ -38,15 +38,15 @@ fn running_copies(namespace: &str) -> usize {
         .len()
 }
 
-/// Waits until the leader's Service serves this version, and returns the leader.
+/// Waits until both Services serve this version, and returns the leader.
 fn leader(namespace: &Namespace, version: &str) -> Result<Pod> {
     until("the leader", || {
-        let service = namespace.service("one-shop-leader", 8000)?;
-        for _ in 0..10 {
-            ensure!(
-                testing::http::get(service, "/")?.text().trim() == version,
-                "another version"
-            );
+        for name in ["one-shop-leader", "one-shop"] {
+            let service = namespace.service(name, 8000)?;
+            for _ in 0..10 {
+                let text = testing::http::get(service, "/")?.text();
+                ensure!(text.trim() == version, "another version");
+            }
         }
         namespace
             .pods("container-patterns/leader=true")?
@@ -114,6 +114,10 @@ fn check(chart: &Chart, values: &str) -> Result<()> {
         text.replace("imagePullPolicy:", COMMAND)
             .replace("\nspec:\n", &strategy)
     })?;
+    let selector = block("  selector:")?;
+    chart.edit("templates/service.yaml", |text| {
+        text.replace("  selector:\n", &selector)
+    })?;
     chart.use_library()?;
     let (restricted, _) = RESTRICTED.split_once("livenessProbe").context("probes")?;
     let values = format!("{restricted}service: {{port: 8000}}\n{values}");
@@ -171,7 +175,7 @@ fn with_the_probes_of_helm_create() -> Result<()> {
 
 #[test]
 fn with_probes_that_run_a_command() -> Result<()> {
-    let sidecars = block("replicaCount:")?.replace(" wrapProbes: true,", "");
+    let sidecars = block("replicaCount:")?;
     check(
         Chart::for_each_helm()?.last().context("Helm")?,
         &format!("{sidecars}livenessProbe: {COMMAND_PROBE}\nreadinessProbe: {COMMAND_PROBE}\n"),

@@ -1,6 +1,7 @@
 //! Compares the manual's table of ports with the defaults of an image.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use super::Subject;
 use crate::child;
@@ -34,7 +35,9 @@ pub fn default_ports_are_in_the_manual(subject: &Subject) {
             port = Some(value);
         }
     }
-    defaults.extend(port.map(|port| format!("{host}:{port}")));
+    if let (Ok(host), Some(Ok(port))) = (host.parse(), port.map(str::parse)) {
+        defaults.insert(SocketAddr::new(host, port).to_string());
+    }
 
     let row_start = format!("| {} |", subject.program.file_name().unwrap().display());
     let page = std::fs::read_to_string(PAGE).unwrap();

@@ -117,27 +117,16 @@ fn the_manual_lists_every_fragment() {
     let page = read("docs/fragments.md");
     for path in files().iter().filter(|path| path.ends_with(".yml")) {
         if let Some(name) = path.strip_prefix("compose/sidecars/") {
-            assert!(
-                page.contains(name.trim_start_matches("no-volume/")),
-                "{name}"
-            );
+            assert!(page.contains(name), "{name}");
         }
     }
 }
 
 #[test]
-fn each_fragment_with_a_volume_has_an_equal_one_without() {
+fn no_fragment_has_a_volume() {
     for image in images() {
-        let mut service = services_in(&format!("compose/sidecars/{image}.yml"))[&image].clone();
-        if service
-            .as_object_mut()
-            .expect("a map")
-            .remove("volumes")
-            .is_some()
-        {
-            let copy = services_in(&format!("compose/sidecars/no-volume/{image}.yml"));
-            assert_eq!(copy[&image], service, "{image}");
-        }
+        let services = services_in(&format!("compose/sidecars/{image}.yml"));
+        assert_eq!(services[&image].get("volumes"), None, "{image}");
     }
 }
 

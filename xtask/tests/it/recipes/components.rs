@@ -194,10 +194,6 @@ fn each_workload_has_its_own_election_and_program() {
         let sidecar = container(workload, "container-init");
         assert_eq!(sidecar["args"], arguments);
     }
-
-    let token = find(&objects, "Secret", "my-leader-elector-token");
-    let account = &token["metadata"]["annotations"]["kubernetes.io/service-account.name"];
-    assert_eq!(account, "my-leader-elector");
 }
 
 #[test]

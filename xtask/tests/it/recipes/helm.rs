@@ -92,17 +92,23 @@ fn each_kind_of_workload_gets_the_containers_of_the_components() {
     for name in names {
         labelled["metadata"]["labels"][format!("container-patterns/{name}")] = json!("enabled");
     }
+    let mut job = workload("Job");
+    job["metadata"] = labelled["metadata"].clone();
     let components = names.map(|name| format!("patterns/kubernetes/components/{name}"));
     let sorted = |mut container: Value| {
-        container["volumeMounts"]
-            .as_array_mut()
-            .unwrap()
-            .sort_by_key(Value::to_string);
+        for list in ["env", "volumeMounts"] {
+            let items = container[list].as_array_mut().unwrap();
+            items.sort_by_key(Value::to_string);
+        }
         container
     };
 
     for chart in charts() {
-        fs::write(chart.path("../shop.yaml"), labelled.to_string()).unwrap();
+        fs::write(
+            chart.path("../shop.yaml"),
+            format!("---\n{labelled}\n---\n{job}"),
+        )
+        .unwrap();
         fs::write(
             chart.path("../kustomization.yaml"),
             json!({"resources": ["shop.yaml"], "components": components}).to_string(),
@@ -120,12 +126,16 @@ fn each_kind_of_workload_gets_the_containers_of_the_components() {
         ] {
             chart.set_workload(&workload(kind).to_string()).unwrap();
             let objects = render(&chart, "one", &block("sidecars:").unwrap());
+            let is_job = kind.ends_with("Job");
+            let expected = pod(&reference, if is_job { "Job" } else { "Deployment" });
             for name in names {
                 assert_eq!(
                     sorted(container(pod(&objects, kind), name)),
-                    sorted(container(pod(&reference, "Deployment"), name))
+                    sorted(container(expected, name))
                 );
             }
+            let grace = |pod: &Value| pod["spec"]["terminationGracePeriodSeconds"].clone();
+            assert_eq!(grace(pod(&objects, kind)), grace(expected));
             let beat = container(pod(&objects, kind), "beat");
             assert_eq!(
                 beat["command"],
@@ -150,16 +160,16 @@ fn each_kind_of_workload_gets_the_containers_of_the_components() {
 fn two_releases_share_no_object_and_no_election() {
     let values = "sidecars: {podMonitor: true, leader-elector: {service: 80, handover: true, raft: true, config: {mode: auto}}}";
     for chart in charts() {
-        let mut stateful = workload("StatefulSet");
-        stateful["spec"]["template"]["spec"]["serviceAccountName"] = Value::Null;
-        chart.set_workload(&stateful.to_string()).unwrap();
+        chart
+            .set_workload(&workload("StatefulSet").to_string())
+            .unwrap();
         let [one, two] = ["a", "b"].map(|end| render(&chart, &("x".repeat(52) + end), values));
         let added = one.iter().zip(&two).filter(|(it, _)| {
             it["metadata"]["labels"]
                 .get("container-patterns/workload")
                 .is_some()
         });
-        assert_eq!(added.clone().count(), 10);
+        assert_eq!(added.clone().count(), 8);
         for (first, second) in added {
             let name = first["metadata"]["name"].as_str().unwrap();
             assert_ne!(second["metadata"]["name"], name);
@@ -306,6 +316,12 @@ fn mistakes_fail_with_their_place_and_a_remedy() {
                 .to_string();
             assert!(error.contains(expected), "{error}");
         }
+        let without_account = "serviceAccount: {create: false}\nsidecars: {leader-elector: true}";
+        let error = chart
+            .template("one", without_account)
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains("its own serviceAccountName"), "{error}");
         assert!(
             chart
                 .template("one", "sidecar: {metrics-adapter: true}")

@@ -27,6 +27,7 @@ use super::KubernetesConfig;
 use super::backoff::jitter;
 use super::client;
 use super::error::Error;
+use super::first_access::FirstAccess;
 use super::object::Object;
 use super::traffic::Traffic;
 use crate::backend::NotReady;
@@ -77,6 +78,8 @@ struct Health {
     /// The last refusal of each kind of write because a permission or the namespace is missing. Reads succeed in the
     /// meantime, and do not prove that leases can be acquired.
     forbidden: BTreeMap<Write, (Instant, String)>,
+    first_request: FirstAccess,
+    first_write: FirstAccess,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -113,6 +116,8 @@ impl Server {
                 "no request to the Kubernetes API server has succeeded yet".to_owned(),
             )),
             forbidden: BTreeMap::new(),
+            first_request: FirstAccess::Untried,
+            first_write: FirstAccess::Untried,
         };
         let server = Self {
             config: config.clone(),
@@ -164,6 +169,12 @@ impl Server {
             }
         }
         Ok(())
+    }
+
+    /// See [`crate::backend::Backend::access_obstacle`].
+    pub(super) fn access_obstacle(&self) -> Option<String> {
+        let health = self.health.lock();
+        (health.first_request.obstacle()).or_else(|| health.first_write.denial())
     }
 
     /// Stores that the API server has just responded, or sent an event.
@@ -247,6 +258,7 @@ impl Server {
             operation(leases)
         });
         let result = write.await;
+        self.health.lock().first_write.note(access_of(&result));
         match &result {
             Err(Error::Forbidden(reason)) => {
                 let refusal = (Instant::now(), reason.clone());
@@ -308,6 +320,7 @@ impl Server {
         F: Future<Output = kube::Result<Lease>>,
     {
         let result = self.request(timeouts, operation).await;
+        self.health.lock().first_request.note(access_of(&result));
         self.health.lock().last_result = match &result {
             Ok(_) | Err(Error::Absent | Error::Conflict | Error::Gone | Error::Refused(_)) => {
                 Ok(())
@@ -483,4 +496,12 @@ fn connect(
         .with_layer(&MapResponseLayer::new(respect_retry_after))
         .build();
     Ok(Api::namespaced(client, namespace))
+}
+
+fn access_of<T>(result: &Result<T, Error>) -> FirstAccess {
+    match result {
+        Ok(_) | Err(Error::Absent | Error::Conflict) => FirstAccess::Granted,
+        Err(Error::Forbidden(reason)) => FirstAccess::Denied(reason.clone()),
+        Err(_) => FirstAccess::Unavailable,
+    }
 }

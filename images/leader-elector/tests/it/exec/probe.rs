@@ -42,6 +42,7 @@ fn only_the_leader_is_checked_and_a_crash_makes_its_instance_unready() {
     });
     for check in [
         &["true"][..],
+        &["--ready"],
         &[&open],
         &[&url, "--header=Host: shop"],
         &["--startup=1h", "false"],

@@ -72,16 +72,19 @@ fn a_long_lease_is_granted_by_a_slow_server_whatever_the_default_ttl_is() {
 }
 
 #[test]
-fn a_refused_token_leaves_the_pod_ready() {
+fn a_token_that_is_refused_later_leaves_the_pod_ready() {
     let server = ApiServer::start();
-    server.fault(|faults| faults.token = Some("another".to_owned()));
-    let sidecar = start_sidecar(&server, &["--leader-label=leader"]);
+    let sidecar = start_sidecar(&server, &[]);
     let probe = |path| http::get(sidecar.address("probe"), path).unwrap();
+    let campaign = || http::post(sidecar.address("http"), "/becomeLeader", "").unwrap();
+    assert_eq!(campaign().status, 200);
+    until("the pod is ready", || probe("/pod-readyz").status == 200);
 
+    server.fault(|faults| faults.token = Some("another".to_owned()));
     until("the refusal is reported", || {
-        probe("/readyz").text().contains("rejects the token")
+        campaign();
+        probe("/readyz").status == 503
     });
-    assert_eq!(probe("/readyz").status, 503);
     assert_eq!(probe("/pod-readyz").status, 200);
 }
 
@@ -125,4 +128,35 @@ fn a_failed_release_is_not_logged_as_a_release() {
     sidecar.signal(Signal::SIGTERM);
     sidecar.logged("releasing the lease failed; the lease will expire");
     assert!(!sidecar.log().concat().contains("was released"));
+}
+
+#[test]
+fn a_pod_that_is_refused_before_its_first_success_stays_unready() {
+    let refusals: [fn(&mut Faults, bool); 2] = [
+        |faults, is_on| faults.forbidden = is_on,
+        |faults, is_on| faults.no_create = is_on,
+    ];
+    for set_refusal in refusals {
+        let server = ApiServer::start();
+        server.fault(|faults| set_refusal(faults, true));
+        let sidecar = start_sidecar(&server, &["--mode=auto"]);
+        let probe = || http::get(sidecar.address("probe"), "/pod-readyz").unwrap();
+        until("the probe names the refusal", || {
+            let response = probe();
+            response.status == 503 && response.text().contains("status 403")
+        });
+        until("the log names it", || {
+            sidecar.log().concat().contains("status 403")
+        });
+
+        server.fault(|faults| set_refusal(faults, false));
+        sidecar.logged("the application became the leader");
+        assert_eq!(probe().status, 200);
+
+        server.fault(|faults| faults.forbidden = true);
+        sidecar.logged(
+            "renewing the application's lease failed; trying again until the lease expires",
+        );
+        assert_eq!(probe().status, 200);
+    }
 }

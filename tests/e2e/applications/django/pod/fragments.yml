@@ -7,6 +7,6 @@ services:
   metrics:
     extends: {file: patterns/compose/sidecars/metrics-adapter.yml, service: metrics-adapter}
   logs:
-    extends: {file: patterns/compose/sidecars/no-volume/log-sidecar.yml, service: log-sidecar}
+    extends: {file: patterns/compose/sidecars/log-sidecar.yml, service: log-sidecar}
   elector:
-    extends: {file: patterns/compose/sidecars/no-volume/leader-elector.yml, service: leader-elector}
+    extends: {file: patterns/compose/sidecars/leader-elector.yml, service: leader-elector}

@@ -341,12 +341,12 @@ fn a_job_has_the_grace_period_to_finish() -> Result<()> {
 #[test]
 fn fragments_harden_ordinary_services() -> Result<()> {
     let mut extension = "services:\n".to_owned();
-    for (service, fragment, image) in [
-        ("proxy", "", "ambassador-proxy"),
-        ("metrics", "", "metrics-adapter"),
-        ("logs", "no-volume/", "log-sidecar"),
+    for (service, image) in [
+        ("proxy", "ambassador-proxy"),
+        ("metrics", "metrics-adapter"),
+        ("logs", "log-sidecar"),
     ] {
-        let file = format!("patterns/compose/sidecars/{fragment}{image}.yml");
+        let file = format!("patterns/compose/sidecars/{image}.yml");
         let prefix = image.to_uppercase().replace('-', "_");
         extension += &format!(
             "  {service}:\n    extends: {{file: {file}, service: {image}}}\n    network_mode: !reset null\n    \

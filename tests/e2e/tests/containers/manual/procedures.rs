@@ -3,4 +3,5 @@
 //! docs/contributing/testing.md lists all such procedures with their tests.
 
 mod ambassador_proxy;
+mod volumes;
 mod workqueue_worker;

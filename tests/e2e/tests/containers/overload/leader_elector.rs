@@ -28,7 +28,7 @@ services:
     extends: {file: recipes/sidecars/leader-elector.yml, service: leader-elector}
     network_mode: service:pod-0
     command: [--id, a]
-    volumes: [".:/test:ro"]
+    volumes: [".:/test:ro", /var/lib/leader-elector]
     environment:
       LEADER_ELECTOR_PEERS: a=pod-0:4041,b=pod-1:4041,c=pod-2:4041
       LEADER_ELECTOR_PEER_SECRET_FILE: /test/secret

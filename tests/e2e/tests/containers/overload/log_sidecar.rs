@@ -28,7 +28,7 @@ services:
   log-sidecar:
     extends: {file: recipes/sidecars/log-sidecar.yml, service: log-sidecar}
     environment: {AWS_ACCESS_KEY_ID: any, AWS_SECRET_ACCESS_KEY: any}
-    volumes: [".:/etc/log-sidecar:ro", "./logs:/logs:ro"]
+    volumes: [".:/etc/log-sidecar:ro", "./logs:/logs:ro", /var/lib/log-sidecar]
     depends_on: {store: {condition: service_healthy}}
   store:
     extends: {file: recipes/log-saver.yml, service: store}

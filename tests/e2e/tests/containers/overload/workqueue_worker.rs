@@ -22,7 +22,7 @@ services:
   workqueue-worker:
     extends: {file: recipes/sidecars/workqueue-worker.yml, service: workqueue-worker}
     command: [serve, --listen, "0.0.0.0:8650", --token-file, /etc/workqueue-worker/tokens]
-    volumes: [".:/etc/workqueue-worker:ro"]
+    volumes: [".:/etc/workqueue-worker:ro", /workqueue]
   install:
     extends: {file: recipes/sidecars/workqueue-install.yml, service: workqueue-install}
     volumes: ["tools:/tools"]

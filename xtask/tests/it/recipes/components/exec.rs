@@ -27,12 +27,7 @@ fn assert_one_exec(components: &[&str]) {
         });
         assert_eq!(container(workload, "app"), expected, "{components:?}");
         assert_eq!(container(workload, "leader-exec")["args"][0], "install");
-        let annotations = if components.contains(&"leader-exec") {
-            Value::Null
-        } else {
-            json!({"container-patterns/exec-added-by": "leader-elector"})
-        };
-        assert_eq!(workload["metadata"]["annotations"], annotations);
+        assert_eq!(workload["metadata"].get("annotations"), None);
     }
 }
 

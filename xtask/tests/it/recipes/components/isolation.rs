@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_workload_with_its_own_names_and_token_shares_no_object() {
+fn a_workload_with_its_own_names_shares_no_object() {
     if !has_kubectl() {
         return;
     }
@@ -15,7 +15,7 @@ fn a_workload_with_its_own_names_and_token_shares_no_object() {
 
     for backend in ["leader-elector", "leader-elector-raft"] {
         let sidecars = SIDECARS.map(|it| if it == "leader-elector" { backend } else { it });
-        let components = [&sidecars[..], &["leader-label", "leader-pod-token"]].concat();
+        let components = [&sidecars[..], &["leader-label"]].concat();
         let objects = build_beside_patterns(&kustomization(&components), &[shop.clone()]);
         assert_eq!(objects.len(), 1, "only the workload");
 
@@ -49,44 +49,6 @@ fn a_raft_group_is_named_after_its_election_or_its_annotation() {
             variables[2],
             json!({"name": "LEADER_ELECTOR_GROUP", "value": group})
         );
-    }
-}
-
-#[test]
-fn patches_can_change_the_account() {
-    if !has_kubectl() {
-        return;
-    }
-    let mut kustomization = kustomization(&["leader-elector", "leader-label"]);
-    kustomization["patches"] = json!([
-        {
-            "target": {"kind": "RoleBinding", "name": "leader-elector|leader-label"},
-            "patch": "- {op: replace, path: /subjects/0/name, value: shop}",
-        },
-        {"patch": "$patch: delete\napiVersion: v1\nkind: Secret\nmetadata: {name: leader-elector-token}"},
-    ]);
-    let shop = workload("Deployment", "shop", &["leader-elector"], &bare_pod());
-    let objects = build_beside_patterns(&kustomization, &[shop]);
-    for binding in ["leader-elector", "leader-label"] {
-        assert_eq!(
-            find(&objects, "RoleBinding", binding)["subjects"][0]["name"],
-            "shop"
-        );
-    }
-}
-
-#[test]
-fn pods_start_without_the_shared_secret() {
-    if !has_kubectl() {
-        return;
-    }
-    for backend in ["leader-elector", "leader-elector-raft"] {
-        let shop = workload("Deployment", "shop", &["leader-elector"], &bare_pod());
-        let objects = build_beside_patterns(&kustomization(&[backend]), &[shop]);
-
-        let pod = &find(&objects, "Deployment", "shop")["spec"]["template"]["spec"];
-        let token = items(&pod["volumes"]).find(|it| it["name"] == "leader-elector-token");
-        assert_eq!(token.expect("a volume")["secret"]["optional"], true);
     }
 }
 

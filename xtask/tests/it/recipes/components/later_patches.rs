@@ -57,19 +57,17 @@ fn a_workload_can_change_between_the_elector_and_leader_exec() {
         singleton("set", &[&json!({"name": "app"})]),
         singleton("replaced", &[&without_flag]),
         singleton("appended", &[&without_flag]),
-        singleton("inserted", &[&json!({"name": "proxy"})]),
         mislabelled,
     ];
     let patches = [
         pod_patch("set|replaced", "add", "containers/0/command", command),
         pod_patch("appended", "add", "containers/0/command/-", &json!("-f")),
-        pod_patch("inserted", "add", "containers/0", &cron()),
         label_patch("relabelled", "enabled"),
     ];
 
     let objects = patch_between(["leader-elector", "leader-exec"], &workloads, &patches).unwrap();
     let built = |name| find(&objects, "Deployment", name);
-    for name in ["set", "replaced", "appended", "inserted", "relabelled"] {
+    for name in ["set", "replaced", "appended", "relabelled"] {
         assert_eq!(
             container(built(name), "app")["command"],
             json!(WRAPPED),
@@ -77,33 +75,18 @@ fn a_workload_can_change_between_the_elector_and_leader_exec() {
         );
         assert_eq!(built(name)["metadata"].get("annotations"), None, "{name}");
     }
-    assert_eq!(
-        container(built("inserted"), "proxy"),
-        json!({"name": "proxy"})
-    );
 }
 
 #[test]
-fn a_patch_that_collides_with_the_exec_of_the_elector_fails_the_build() {
+fn a_patch_that_adds_a_second_container_fails_the_build() {
     if !has_kubectl() {
         return;
     }
-    let proxy = json!({"name": "proxy", "command": ["proxy"]});
-    for (patch, message) in [
-        (
-            pod_patch("app", "replace", "containers/0/command/1", &json!("-n")),
-            "patch the whole command",
-        ),
-        (
-            pod_patch("app", "add", "containers/0", &proxy),
-            "cannot choose among several containers",
-        ),
-    ] {
-        let workloads = [singleton("app", &[&cron()])];
-        let errors = patch_between(["leader-elector", "leader-exec"], &workloads, &[patch])
-            .expect_err(message);
-        assert!(errors.contains(message), "{errors}");
-    }
+    let patch = pod_patch("app", "add", "containers/0", &json!({"name": "proxy"}));
+    let workloads = [singleton("app", &[&cron()])];
+    let errors =
+        patch_between(["leader-elector", "leader-exec"], &workloads, &[patch]).unwrap_err();
+    assert!(errors.contains("use the label value explicit"), "{errors}");
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn a_cron_job_gets_the_same_pod_as_a_job() {
         return;
     }
     let labels = [&SIDECARS[..], &["leader-exec"]].concat();
-    let mut components = [&labels[..], &["leader-label", "leader-pod-token"]].concat();
+    let mut components = [&labels[..], &["leader-label"]].concat();
     components[1] = "leader-elector-raft";
     let pod = json!({
         "initContainers": [{"name": "migrate"}],
@@ -44,6 +44,62 @@ fn a_cron_job_gets_the_same_pod_as_a_job() {
         as_cron_job(find(&objects, "Job", "nightly"))
     );
     assert_eq!(*find(&objects, "CronJob", "plain"), unlabelled);
+}
+
+#[test]
+fn only_the_sidecars_of_a_job_get_time_to_deliver_in_any_order() {
+    if !has_kubectl() {
+        return;
+    }
+    let both = ["log-sidecar", "metrics-adapter"];
+    let mut hasty_pod = bare_pod();
+    hasty_pod["terminationGracePeriodSeconds"] = json!(30);
+    let cases = [
+        (
+            workload("Job", "both", &both, &bare_pod()),
+            json!(300),
+            true,
+        ),
+        (
+            workload("Job", "logs", &both[..1], &bare_pod()),
+            json!(300),
+            false,
+        ),
+        (
+            workload("Job", "metrics", &both[1..], &bare_pod()),
+            json!(300),
+            true,
+        ),
+        (workload("Job", "hasty", &both, &hasty_pod), json!(30), true),
+        (
+            workload("Job", "plain", &[], &bare_pod()),
+            Value::Null,
+            false,
+        ),
+        (
+            workload("ReplicaSet", "server", &both, &bare_pod()),
+            Value::Null,
+            false,
+        ),
+    ];
+    let workloads = cases.each_ref().map(|(workload, ..)| workload.clone());
+
+    for components in [both, [both[1], both[0]]] {
+        let objects = build_beside_patterns(&kustomization(&components), &workloads);
+        for (original, grace, awaits_scrape) in &cases {
+            let built = objects
+                .iter()
+                .find(|it| it["metadata"] == original["metadata"])
+                .unwrap();
+            let pod = &built["spec"]["template"]["spec"];
+            assert_eq!(pod["terminationGracePeriodSeconds"], *grace, "{built}");
+            assert_eq!(
+                pod.to_string().contains("AWAIT_SCRAPE"),
+                *awaits_scrape,
+                "{built}"
+            );
+        }
+    }
 }
 
 #[test]
@@ -78,19 +134,13 @@ fn a_component_that_cannot_apply_fails_the_build() {
         return;
     }
     let exec = |pod| workload("Deployment", "app", &["leader-exec"], &pod);
+    let with_helper =
+        json!({"containers": [{"name": "proxy", "command": ["proxy"]}, {"name": "app"}]});
     let rollout = workload("Rollout", "app", &SIDECARS, &bare_pod());
     for (component, workload, message) in [
-        (
-            "leader-elector",
-            exec(two_commands()),
-            "in the first container and in no other",
-        ),
-        (
-            "leader-exec",
-            exec(two_commands()),
-            "cannot choose among several containers",
-        ),
-        ("leader-elector", exec(bare_pod()), "needs a command"),
+        ("leader-elector", exec(with_helper), "label value explicit"),
+        ("leader-exec", exec(two_commands()), "label value explicit"),
+        ("leader-elector", exec(bare_pod()), "which has a command"),
         ("leader-exec", exec(bare_pod()), "command"),
         (
             "log-sidecar",
@@ -98,7 +148,6 @@ fn a_component_that_cannot_apply_fails_the_build() {
             "volumeMounts/2",
         ),
         ("metrics-adapter", rollout, "does not support this kind"),
-        ("leader-pod-token", exec(bare_pod()), "leader-elector-token"),
     ] {
         let errors =
             try_beside_patterns(&kustomization(&[component]), &[workload]).expect_err(message);

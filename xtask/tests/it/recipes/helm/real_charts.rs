@@ -12,7 +12,7 @@ fn error(chart: &Chart, values: &str) -> String {
 }
 
 /// The commands of the startup, liveness and readiness probe, without the path of our binary.
-fn rendered_probes(chart: &Chart, probes: [&Value; 3], wraps_all: bool) -> [String; 3] {
+fn rendered_probes(chart: &Chart, probes: [&Value; 3], settings: &str) -> [String; 3] {
     let keys = ["startupProbe", "livenessProbe", "readinessProbe"];
     let mut workload = workload("Deployment");
     let beat = &mut workload["spec"]["template"]["spec"]["containers"][1];
@@ -27,7 +27,7 @@ fn rendered_probes(chart: &Chart, probes: [&Value; 3], wraps_all: bool) -> [Stri
     let objects = render(
         chart,
         "one",
-        &format!("sidecars: {{leader-elector: {{exec: beat, wrapProbes: {wraps_all}}}}}"),
+        &format!("sidecars: {{leader-elector: {{exec: beat, {settings}}}}}"),
     );
     let beat = container(pod(&objects, "Deployment"), "beat");
     keys.map(|key| {
@@ -49,23 +49,29 @@ fn probes_pass_on_followers() {
     let http = &json!({"httpGet": {"port": "web", "scheme": "HTTPS", "path": "up", "httpHeaders": [{"name": "A", "value": "$(B)"}, {"name": "user-agent", "value": "own"}]}});
     for chart in charts() {
         assert_eq!(
-            rendered_probes(&chart, [command; 3], false),
+            rendered_probes(&chart, [command; 3], ""),
             [
                 "probe -- check",
                 "probe --startup=40s -- check",
                 "probe --ready -- check"
             ]
         );
+        for settings in ["service: 80", "wrapProbes: true"] {
+            assert_eq!(
+                rendered_probes(&chart, [none, none, command], settings),
+                ["", "", "probe --ready -- check"]
+            );
+        }
+        let refusal = error(&chart, "sidecars: {leader-elector: {exec: beat}}");
+        for choice in ["service: PORT", "keepProbes", "wrapProbes"] {
+            assert!(refusal.contains(choice), "{refusal}");
+        }
         assert_eq!(
-            rendered_probes(&chart, [tcp, http, command], false),
-            ["", "", "check"]
-        );
-        assert_eq!(
-            rendered_probes(&chart, [none, wrapped, command], true),
+            rendered_probes(&chart, [none, wrapped, command], ""),
             ["", "probe own", "probe --ready -- check"]
         );
         assert_eq!(
-            rendered_probes(&chart, [tcp, command, http], true),
+            rendered_probes(&chart, [tcp, command, http], ""),
             [
                 "probe --timeout=1s --tcp=127.0.0.1:80",
                 "probe --startup=65s -- check",

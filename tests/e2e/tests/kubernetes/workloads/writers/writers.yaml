@@ -12,6 +12,7 @@ spec:
   template:
     metadata: {labels: {app: writer}}
     spec:
+      serviceAccountName: writer
       nodeSelector: {role: worker}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
@@ -42,3 +43,20 @@ spec:
   publishNotReadyAddresses: true
   selector: {app: writer}
   ports: [{port: 4041}]
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: writer}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: writer}
+rules:
+  - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create, get, list, watch, update]}
+  - {apiGroups: [""], resources: [pods], verbs: [list, patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: writer}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: writer}
+subjects: [{kind: ServiceAccount, name: writer}]
