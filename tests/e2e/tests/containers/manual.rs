@@ -114,10 +114,10 @@ fn ambassador_proxy_readme() -> Result<()> {
         "OK",
     )?;
 
-    // Django needs two more settings, and so a file.
+    // Django needs another setting, and so a file.
     reader.run(PROXY_FILE)?;
     reader.run(
-        r"sed -i 's/^  redis: true$/&\n  split_transactions: true\n  keyspace_commands: true/' proxy/nutcracker.yml
+        r"sed -i 's/^  redis: true$/&\n  split_transactions: true/' proxy/nutcracker.yml
           sed -i 's|command: redis://.*|volumes: [./proxy:/etc/ambassador-proxy]|' compose.yml
           docker compose up -d",
     )?;

@@ -85,7 +85,7 @@ impl System {
         let address = self.members[1];
         let api = free_address();
         let args = format!(
-            "--id app-1 --http {api} --storage memory --peer-listen {address} --peers app-1={address}"
+            "--id app-1 --http {api} --storage memory --insecure-peers --peer-listen {address} --peers app-1={address}"
         );
         self.run("app", 1, "leader-elector", &args);
     }
