@@ -23,6 +23,7 @@ configMapGenerator:
   - {name: outage, files: [log-sidecar.yml=outage.yml]}
 secretGenerator:
   - {name: log-sidecar, literals: [AWS_ACCESS_KEY_ID=any, AWS_SECRET_ACCESS_KEY=any]}
+  - {name: outage, literals: [AWS_ACCESS_KEY_ID=any, AWS_SECRET_ACCESS_KEY=any]}
 ";
 
 #[test]
@@ -62,6 +63,7 @@ fn ten_jobs_deliver_their_metrics_and_logs_and_one_outlasts_an_outage() -> Resul
             ensure!(state["terminated"]["exitCode"] == 0, "{state}");
             Ok(())
         })?;
+        #[expect(clippy::disallowed_methods, reason = "the outage has this length")]
         thread::sleep(OUTAGE);
         relay(late_port, store_port)?;
 
