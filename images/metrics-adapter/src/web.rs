@@ -1,10 +1,12 @@
 //! Serves `/metrics` and `/probe` over HTTP, with TLS, basic authentication and compression.
 //!
-//! Only a few responses are rendered concurrently, which bounds memory. The registry of pushed series is locked for
-//! one slice of a response at a time, so that incoming lines are not delayed.
+//! Only a few responses are rendered concurrently, and pushed series are sent as they are written, which bounds memory.
+//! Their registry is locked for one slice of a response at a time, so that incoming lines are not delayed.
 
+mod delivery;
 mod gather;
 mod omitted;
+mod output;
 mod probe;
 mod render;
 mod response;

@@ -67,9 +67,8 @@ pub(super) fn reserve_memory(app: &AppState) {
         .ingest
         .as_ref()
         .map_or(0, |it| it.registry().lock().counters().bytes);
-    // Pushed series are in the registry and in the response.
     let senders = app.ingest.as_ref().map_or(0, |it| it.sender_bytes());
-    BUDGET.set_pushed_bytes(2 * size(pushed) + senders);
+    BUDGET.set_pushed_bytes(size(pushed) + senders);
 }
 
 /// Says which inputs are on this page, and which sidecars respond.

@@ -6,7 +6,8 @@ use axum::response::{IntoResponse, Response};
 use exposition::{Family, Kind, Labels, Page};
 
 use super::omitted::Omitted;
-use super::render::{self, Encoding, Output};
+use super::output::Output;
+use super::render::{self, Encoding};
 use super::{gather, response};
 use crate::pull::{Deadlines, ProbeError};
 use crate::state::{AppState, Counters, Live};

@@ -4,19 +4,18 @@
 //! heartbeat.
 
 use std::borrow::Borrow;
-use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use axum::http::{HeaderMap, HeaderValue, header};
 use exposition::{Family, Format, Kind, Page};
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use statsd::registry::Cursor;
 
+use super::delivery::Delivery;
 use super::gather;
 use super::omitted::Omitted;
+use super::output::{Gone, Output};
 use crate::config::Mode;
 use crate::ingest::Revision;
 use crate::memory::BUDGET;
@@ -26,10 +25,6 @@ use crate::state::{AppState, Counters, Live};
 
 /// Series that are written while the registry is locked, which takes about a tenth of a millisecond.
 const SLICE_SERIES: usize = 512;
-/// Bytes that are compressed before other tasks have a turn, which takes about a millisecond.
-const SLICE_BYTES: usize = 64 * 1024;
-/// Bodies with fewer bytes are not compressed.
-const GZIP_BYTES_MIN: usize = 1024;
 /// Maximum number of names of metrics in the log for which series were left out.
 const LOGGED_NAMES_MAX: usize = 64;
 
@@ -44,15 +39,10 @@ pub(super) struct Encoding {
     is_prometheus_3: bool,
 }
 
-/// The body of a response. It is compressed while the page is written, so that the whole text is never in memory.
-pub(super) struct Output {
-    gzip: bool,
-    encoder: Option<GzEncoder<Vec<u8>>>,
-}
-
 /// A response to `/metrics`.
 pub(super) struct Rendered {
-    pub(super) body: Vec<u8>,
+    /// The part of the body that has not been sent.
+    pub(super) rest: Vec<u8>,
     /// The number of pushed lines that had arrived before their series were written.
     pub(super) pushed_lines: u64,
     /// The newest revision of those series that the body may have.
@@ -108,21 +98,22 @@ fn takes_gzip<'a>(values: impl Iterator<Item = &'a HeaderValue>) -> bool {
 }
 
 /// Writes the response. `names` has the metrics that the client requests, and is empty for all.
-pub(super) async fn render(
-    app: &AppState,
+pub(super) async fn render<'a>(
+    app: &'a AppState,
     live: &Live,
     deadlines: Deadlines,
     encoding: Encoding,
     names: Vec<String>,
-) -> Rendered {
+    delivery: &mut Delivery<'a>,
+) -> Result<Rendered, Gone> {
     let start = Instant::now();
     gather::reserve_memory(app);
     let (inputs, mut snapshots): (Vec<_>, Vec<_>) =
         gather::scrape(live, deadlines).await.into_iter().unzip();
     // The limit on connections also limits how many requests wait here.
-    let _permit = app.renders.acquire().await;
+    let permit = app.renders.acquire().await.ok();
     let slots: Vec<_> = snapshots.iter().filter_map(|it| it.slot.clone()).collect();
-    let _turn = if slots.is_empty() {
+    let turn = if slots.is_empty() {
         None
     } else {
         let turn = BUDGET.turn().await;
@@ -130,6 +121,7 @@ pub(super) async fn render(
             .await;
         Some(turn)
     };
+    delivery.rights = Some((permit, turn));
 
     // statsd_exporter never serves OpenMetrics, so its users' queries have `le="1"`.
     let mut page = Page::new(encoding.format)
@@ -147,6 +139,7 @@ pub(super) async fn render(
     let before = page.left_out();
     let mut pushed_lines = 0;
     let mut revision = Revision::default();
+    let mut output = Output::new(encoding);
     if let Some(ingest) = &app.ingest {
         pushed_lines = ingest.lines();
         let mut cursor = Cursor::default();
@@ -157,6 +150,9 @@ pub(super) async fn render(
             };
             if done {
                 break;
+            }
+            if let Some(part) = output.next_part(&mut page).await {
+                delivery.send(part).await?;
             }
             tokio::task::yield_now().await;
         }
@@ -169,20 +165,19 @@ pub(super) async fn render(
     let mut omitted = Omitted::default();
     omitted.add_pushed(page.incomplete());
     pulled_families(app, &mut page, &snapshots, &mut omitted).await;
-    let mut output = Output::new(encoding);
     source_families(app, &mut page, &mut output, &mut omitted).await;
     omitted.report(app);
-    let body = output.finish(page).await;
+    let rest = output.finish(page).await;
     Counters::count(&app.counters.scrapes);
     let micros = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
     app.counters
         .scrape_micros
         .fetch_add(micros, Ordering::Relaxed);
-    Rendered {
-        body,
+    Ok(Rendered {
+        rest,
         pushed_lines,
         revision,
-    }
+    })
 }
 
 /// Borrows the results of all inputs, and adds the pages of Prometheus inputs. An input that was evicted has failed.
@@ -206,7 +201,7 @@ fn add_sources(
     }
 }
 
-/// Writes the families that only Prometheus inputs have.
+/// Writes the families that only Prometheus inputs have. The memory guard has room for their text.
 async fn source_families(
     app: &AppState,
     page: &mut Page,
@@ -214,10 +209,7 @@ async fn source_families(
     omitted: &mut Omitted,
 ) {
     while page.write_source_family() {
-        if output.gzip && page.written().len() >= SLICE_BYTES {
-            output.compress(page.written()).await;
-            page.written().clear();
-        }
+        output.take_in(page).await;
         tokio::task::coop::consume_budget().await;
     }
     let (count, omissions) = page.omitted_from_sources();
@@ -279,44 +271,4 @@ async fn families<F: Borrow<Family>>(page: &mut Page, families: &[F]) -> Vec<Str
         }
     }
     refused
-}
-
-// === impl Output ===
-
-impl Output {
-    pub(super) fn new(encoding: Encoding) -> Self {
-        Self {
-            gzip: encoding.gzip,
-            encoder: None,
-        }
-    }
-
-    /// A small body gets the format of gzip too, because the header says so, but is not compressed.
-    async fn compress(&mut self, text: &[u8]) {
-        let level = if text.len() < GZIP_BYTES_MIN {
-            Compression::none()
-        } else {
-            Compression::fast()
-        };
-        let encoder = self
-            .encoder
-            .get_or_insert_with(|| GzEncoder::new(Vec::with_capacity(text.len() / 8 + 64), level));
-        for slice in text.chunks(SLICE_BYTES) {
-            // Writing to memory cannot fail.
-            let _ = encoder.write_all(slice);
-            tokio::task::yield_now().await;
-        }
-    }
-
-    /// Adds the rest of the page, and returns the body.
-    pub(super) async fn finish(mut self, page: Page) -> Vec<u8> {
-        let rest = page.finish();
-        if !self.gzip {
-            return rest;
-        }
-        self.compress(&rest).await;
-        self.encoder
-            .and_then(|encoder| encoder.finish().ok())
-            .unwrap_or_default()
-    }
 }

@@ -29,6 +29,10 @@ pub(super) fn response(
         Some(slot) => Body::from(BUDGET.count_until_sent(app.sending.send(body, slot.clone()))),
         None => Body::from(body),
     };
+    with_headers(body, encoding)
+}
+
+pub(super) fn with_headers(body: Body, encoding: render::Encoding) -> Response {
     let headers = [
         (header::CONTENT_TYPE, encoding.format.content_type()),
         (header::VARY, "Accept, Accept-Encoding"),

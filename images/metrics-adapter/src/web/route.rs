@@ -1,5 +1,6 @@
 //! Routes requests by method and path.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -9,8 +10,8 @@ use axum::response::{IntoResponse, Response};
 
 use management::{Problem, refuse_browsers};
 
-use super::response::{busy, query, response};
-use super::{probe, render};
+use super::response::busy;
+use super::{delivery, probe, render};
 use crate::auth::Verdict;
 use crate::config::{Mode, PullLimits};
 use crate::http_source::TIMEOUT_HEADER;
@@ -18,7 +19,7 @@ use crate::pull::Deadlines;
 use crate::state::{AppState, Counters, Live};
 use crate::watched_rules::FailedVersion;
 
-pub(super) async fn respond(app: &AppState, request: &Parts) -> Response {
+pub(super) async fn respond(app: &Arc<AppState>, request: &Parts) -> Response {
     if crate::prometheus::is_own_request(&request.headers) {
         return StatusCode::LOOP_DETECTED.into_response();
     }
@@ -60,7 +61,10 @@ pub(super) async fn respond(app: &AppState, request: &Parts) -> Response {
         return Problem::paused().into_response();
     }
     match path {
-        _ if path == live.web.metrics_path && reading => metrics(app, &live, request).await,
+        _ if path == live.web.metrics_path && reading => {
+            let deadlines = deadlines(&app.limits, &request.headers);
+            delivery::respond(app, live, request, deadlines).await
+        }
         "/-/healthy" | "/-/ready" if reading => health_text(path, app.mode).into_response(),
         "/-/reload" | "/-/quit" if live.web.lifecycle && changing => {
             match refuse_browsers(&request.headers, false) {
@@ -83,26 +87,6 @@ pub(super) async fn respond(app: &AppState, request: &Parts) -> Response {
 
 fn method_not_allowed(allowed: &'static str) -> Response {
     (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, allowed)]).into_response()
-}
-
-async fn metrics(app: &AppState, live: &Live, request: &Parts) -> Response {
-    let deadlines = deadlines(&app.limits, &request.headers);
-    let encoding = render::Encoding::of(&request.headers);
-    let names: Vec<_> = query(request)
-        .into_iter()
-        .filter(|(key, _)| key == "name[]")
-        .map(|(_, name)| name)
-        .collect();
-    let shows_all = request.method == Method::GET && names.is_empty();
-    let rendered = render::render(app, live, deadlines, encoding, names).await;
-    if let Some(ingest) = &app.ingest {
-        ingest.before_showing(rendered.revision).await;
-        if shows_all {
-            ingest.set_scraped(rendered.pushed_lines);
-            app.close_if_scraped();
-        }
-    }
-    response(app, request, rendered.body, encoding)
 }
 
 /// Computes how long a request waits for pull inputs.

@@ -240,6 +240,7 @@ impl Page {
         if *state != State::Written || !fits {
             self.left_out += 1;
         } else if self.format == Format::Protobuf {
+            self.protobuf.split(&mut self.out);
             self.protobuf.sample(*kind, labels, value, created);
         } else {
             let open_metrics = self.format == Format::OpenMetrics;

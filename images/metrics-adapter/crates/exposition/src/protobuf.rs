@@ -12,11 +12,15 @@ use crate::labels;
 const VARINT: u32 = 0;
 const FIXED64: u32 = 1;
 const BYTES: u32 = 2;
+/// A family with more bytes continues in another message, which Prometheus reads like one.
+const MESSAGE_BYTES_MAX: usize = 2 << 20;
 
 /// The family that is being written. It is buffered until it is complete, because it has a length prefix.
 #[derive(Debug, Default)]
 pub(super) struct Writer {
     family: Vec<u8>,
+    /// The length of the family's name, help and type.
+    header_bytes: usize,
     metric: Vec<u8>,
     part: Vec<u8>,
     timestamp: Vec<u8>,
@@ -41,6 +45,7 @@ impl Writer {
             Kind::Histogram => 4,
         };
         integer(&mut self.family, 3, kind);
+        self.header_bytes = self.family.len();
     }
 
     /// Adds one series.
@@ -128,10 +133,18 @@ impl Writer {
         bytes(&mut self.part, field, &self.timestamp);
     }
 
+    /// Moves the series so far onto the page if they are many. Another series must follow.
+    pub(super) fn split(&mut self, out: &mut Vec<u8>) {
+        if self.family.len() > MESSAGE_BYTES_MAX {
+            bytes_without_key(out, &self.family);
+            self.family.truncate(self.header_bytes);
+        }
+    }
+
     /// Moves the family onto the page.
     pub(super) fn end(&mut self, out: &mut Vec<u8>) {
-        varint(out, self.family.len() as u64);
-        out.append(&mut self.family);
+        bytes_without_key(out, &self.family);
+        self.family.clear();
     }
 
     /// Either all numbers of observations are integers or none is. Fractions that were added up in
@@ -189,6 +202,10 @@ fn observations(out: &mut Vec<u8>, field: u32, float_field: u32, count: f64) {
 
 fn bytes(out: &mut Vec<u8>, field: u32, value: &[u8]) {
     key(out, field, BYTES);
+    bytes_without_key(out, value);
+}
+
+fn bytes_without_key(out: &mut Vec<u8>, value: &[u8]) {
     varint(out, value.len() as u64);
     out.extend_from_slice(value);
 }

@@ -17,12 +17,20 @@ enum Field<'a> {
     Bytes(&'a [u8]),
 }
 
-/// Reads a sequence of families.
+/// Reads a sequence of families. A large one may take several messages.
 pub(super) fn read(mut rest: &[u8]) -> Result<Vec<ReadFamily>> {
-    let mut families = Vec::new();
+    let mut families: Vec<ReadFamily> = Vec::new();
     while !rest.is_empty() {
         let length = varint(&mut rest)?;
-        families.push(family(take(&mut rest, length)?)?);
+        let next = family(take(&mut rest, length)?)?;
+        match families.last_mut() {
+            Some(last) if (&last.name, last.kind) == (&next.name, next.kind) => {
+                last.samples.extend(next.samples);
+                last.natives.extend(next.natives);
+                last.created.extend(next.created);
+            }
+            _ => families.push(next),
+        }
     }
     Ok(families)
 }

@@ -9,6 +9,9 @@ use super::families::Family;
 use super::summary::Scratch;
 use super::{MonotonicSecs, Registry, Slot};
 
+/// Labels of this length cost as much as a counter, in each line of their series.
+const LABEL_BYTES: usize = 512;
+
 /// Where a page that is written in slices goes on.
 #[derive(Debug, Default)]
 pub struct Cursor {
@@ -74,7 +77,8 @@ impl Registry {
                 }
                 let slot = &self.slots[member as usize];
                 write_series(page, slot, self.created(slot), scratch, now);
-                budget = budget.saturating_sub(slot.cell.cost());
+                let length = 1 + slot.labels.len() / LABEL_BYTES;
+                budget = budget.saturating_sub(slot.cell.cost() * length);
                 last_written = slot.serial;
             }
             page.end();
