@@ -6,6 +6,7 @@ mod body;
 mod reply;
 
 use std::io::{self, Cursor};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -34,8 +35,10 @@ const OTHER_SIGNALS: [&str; 3] = ["/v1/traces", "/v1/logs", "/opentelemetry.prot
 /// Each process of an application keeps a connection. Beyond this number, new ones replace idle ones.
 const CONNECTIONS_MAX: usize = 512;
 const STREAMS_MAX: u32 = 16;
-/// The memory for the input of a connection that no request has taken yet.
-const BUFFER_BYTES_MAX: u32 = 64 << 10;
+/// The memory for the input of an HTTP/1 connection that no request has taken yet.
+const BUFFER_BYTES_MAX: usize = 64 << 10;
+/// The same for a stream of HTTP/2. Each has its own, so that one that waits for memory blocks no other.
+const WINDOW_BYTES: u32 = 32 << 10;
 /// An idle connection is closed or tested after this time. It is far longer than usual export intervals.
 const IDLE_TIME: Duration = Duration::from_mins(10);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -134,6 +137,9 @@ impl OtlpServer {
         const HTTP_2_PREFACE: &[u8; 3] = b"PRI";
         const TLS_HANDSHAKE: u8 = 0x16;
 
+        let Ok(peer) = stream.peer_addr().map(|it| it.ip().to_canonical()) else {
+            return;
+        };
         let _ = stream.set_nodelay(true);
         let mut first = [0; HTTP_2_PREFACE.len()];
         let Ok(Ok(_)) = tokio::time::timeout(IDLE_TIME, stream.read_exact(&mut first)).await else {
@@ -151,7 +157,7 @@ impl OtlpServer {
             let busy = connection.busy();
             async move {
                 let protocol = Protocol::of(request.headers());
-                let result = server.receive(port, protocol, request).await;
+                let result = server.receive(port, peer, protocol, request).await;
                 if let Err(refusal) = &result {
                     server.count_refusal(port, refusal);
                 }
@@ -165,14 +171,15 @@ impl OtlpServer {
             http.timer(TokioTimer::new())
                 .keep_alive_interval(IDLE_TIME)
                 .max_concurrent_streams(STREAMS_MAX)
-                .initial_connection_window_size(BUFFER_BYTES_MAX);
+                .initial_stream_window_size(WINDOW_BYTES)
+                .initial_connection_window_size(STREAMS_MAX * WINDOW_BYTES);
             // Clients may disconnect at any point.
             let _ = http.serve_connection(TokioIo::new(stream), service).await;
         } else {
             let mut http = http1::Builder::new();
             http.timer(TokioTimer::new())
                 .header_read_timeout(IDLE_TIME)
-                .max_buf_size(BUFFER_BYTES_MAX as usize);
+                .max_buf_size(BUFFER_BYTES_MAX);
             serve_requests(&http, stream, &slot, service, None).await;
         }
     }
@@ -180,6 +187,7 @@ impl OtlpServer {
     async fn receive(
         &self,
         port: usize,
+        peer: IpAddr,
         protocol: Protocol,
         request: Request<Incoming>,
     ) -> Result<Report, Refusal> {
@@ -205,7 +213,7 @@ impl OtlpServer {
                 port.bytes.fetch_add(body.len() as u64, Relaxed);
                 // The body keeps its share of the memory until its points are counted.
                 let (_share, decompress) = body.into_parts();
-                self.ingest.receive_points(decompress).await
+                self.ingest.receive_points(peer, decompress).await
             }
             Err(Refusal::Incomplete) => Err(Refusal::Incomplete),
             Err(refusal) => {

@@ -21,6 +21,7 @@ fuzz_target!(|input: &[u8]| {
     let settings = Settings {
         ttl: Duration::from_mins(5),
         bytes_max: 1 << 20,
+        per_process: Vec::new(),
     };
     let now = Now {
         monotonic: MonotonicSecs(1),
@@ -28,7 +29,9 @@ fuzz_target!(|input: &[u8]| {
     };
     let mut receiver = Receiver::new(settings, now.wall);
     for _ in 0..2 {
-        if let Ok(report) = receiver.receive(input, || registry.borrow_mut(), now) {
+        if let Ok(report) =
+            receiver.receive(input, [127, 0, 0, 1].into(), || registry.borrow_mut(), now)
+        {
             assert!(report.rejected_points() <= report.points);
         }
     }

@@ -60,11 +60,5 @@ fn loss(reason: Reason) -> Loss {
             "OTLP points were rejected, because the senders of a histogram use different buckets",
             "give all processes the same buckets; new ones apply once the old senders have expired",
         ),
-        Reason::Ambiguous => Loss::warning(
-            "senders",
-            "OTLP points were rejected, because a counter fell or its senders cannot be told apart",
-            "give each process its own service.instance.id, or start the SDK after the fork; a counter that \
-             falls by itself, such as Python's gc_count, is useless, so turn it off in the SDK",
-        ),
     }
 }

@@ -32,8 +32,8 @@ pub(super) fn ingest_defaults(args: &Args) -> IngestConfig {
         dialects: ALL,
         graphite_ttl: GRAPHITE_TTL,
         otlp: OtlpConfig {
-            listen: Vec::new(),
             ttl: OTLP_TTL,
+            ..OtlpConfig::default()
         },
         limits: args.limits(),
         cache_size: CACHE_SIZE,
@@ -161,6 +161,7 @@ pub(super) fn otlp(plan: &mut OtlpConfig, at: &Field<'_>) -> Result<(), ConfigEr
     }
     plan.ttl = ttl;
     plan.listen.extend(keys.listen.0);
+    plan.per_process.extend(keys.per_process.0);
     Ok(())
 }
 

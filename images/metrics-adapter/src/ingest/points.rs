@@ -1,5 +1,6 @@
 //! Adds the points of OTLP requests to the pushed series.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -17,6 +18,8 @@ pub struct OtlpConfig {
     pub listen: Vec<String>,
     /// A sender that is silent for this long has gone.
     pub ttl: Duration,
+    /// See [`Settings::per_process`].
+    pub per_process: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -43,6 +46,7 @@ impl Points {
         let settings = Settings {
             ttl: config.ttl,
             bytes_max: (series_bytes_max / 2).min(memory / 4),
+            per_process: config.per_process.clone(),
         };
         Self {
             receiver: Arc::new(Receiver::new(settings, wall_time()).into()),
@@ -60,6 +64,7 @@ impl Ingest {
     /// Decodes a request and counts its points. Once begun, this is completed even if the client leaves.
     pub(crate) async fn receive_points<E>(
         self: &Arc<Self>,
+        peer: IpAddr,
         decompress: impl FnOnce() -> Result<Vec<u8>, E> + Send + 'static,
     ) -> Result<Report, E>
     where
@@ -69,12 +74,17 @@ impl Ingest {
         let mut receiver = Arc::clone(&self.points.receiver).lock_owned().await;
         let ingest = Arc::clone(self);
         let task = tokio::task::spawn_blocking(move || {
-            Ok(ingest.add_request(&mut receiver, &decompress()?)?)
+            Ok(ingest.add_request(&mut receiver, &decompress()?, peer)?)
         });
         task.await.map_err(|_| PointsError::Stopping)?
     }
 
-    fn add_request(&self, receiver: &mut Receiver, request: &[u8]) -> Result<Report, PointsError> {
+    fn add_request(
+        &self,
+        receiver: &mut Receiver,
+        request: &[u8],
+        peer: IpAddr,
+    ) -> Result<Report, PointsError> {
         // The last save may have ended.
         if self.is_stopping() {
             return Err(PointsError::Stopping);
@@ -87,7 +97,7 @@ impl Ingest {
             registry.set_wall_time(now.wall.since(WallNs::ZERO));
             registry
         };
-        let report = receiver.receive(request, lock, now)?;
+        let report = receiver.receive(request, peer, lock, now)?;
         self.points.report.lock().add(&report);
         self.points.bytes.store(receiver.bytes(), Ordering::Relaxed);
         Ok(report)
@@ -96,7 +106,10 @@ impl Ingest {
     /// Forgets the senders that have gone.
     pub(crate) async fn sweep_senders(&self) {
         let mut receiver = self.points.receiver.lock().await;
-        receiver.sweep(&mut self.registry.lock(), self.both_clocks());
+        let mut registry = self.registry.lock();
+        if receiver.sweep(&mut registry, self.both_clocks()) {
+            self.saving.note_change();
+        }
         self.points.bytes.store(receiver.bytes(), Ordering::Relaxed);
     }
 

@@ -1,6 +1,6 @@
 //! Saves and restores the pushed series. The registry is locked for a slice of them at a time, and never during I/O.
 //!
-//! The records of OTLP senders follow the series, as attachments, so that older binaries still accept the state.
+//! The records of OTLP senders follow the series, as attachments.
 
 use std::io::{Read, Write};
 use std::path::Path;
@@ -124,6 +124,9 @@ impl SavedState for Ingest {
             let mut series = series?;
             if series.attached_text(SENDERS_ATTACHMENT).is_some() {
                 continue;
+            }
+            if self.has_otlp {
+                series.limit_otlp_total(receiver.total_ttl());
             }
             if is_outdated {
                 series.reset_cumulative();

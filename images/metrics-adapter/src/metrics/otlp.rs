@@ -14,7 +14,7 @@ pub(super) fn read(report: &Report, refusals: &Refusals, sender_bytes: usize, al
     all.counters(
         "metrics_adapter_otlp_rejected_points_total",
         &["reason"],
-        "OTLP points rejected: `invalid`, `conflict`, `limit`, `buckets` or `ambiguous`",
+        "OTLP points rejected: `invalid`, `conflict`, `limit` or `buckets`",
         Reason::ALL.map(|reason| ([reason.as_str()], report.rejected(reason).0)),
     );
     all.counter(

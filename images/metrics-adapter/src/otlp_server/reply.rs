@@ -33,7 +33,9 @@ pub(super) enum Refusal {
     UnknownPath,
     #[error("this port only receives metrics, with POST")]
     Method,
-    #[error("only protobuf is accepted; set OTEL_EXPORTER_OTLP_PROTOCOL to http/protobuf or grpc")]
+    #[error(
+        "only protobuf is accepted; set OTEL_EXPORTER_OTLP_PROTOCOL to http/protobuf or grpc, or in Node use the package @opentelemetry/exporter-metrics-otlp-proto"
+    )]
     ContentType,
     #[error("the compression is not supported; set OTEL_EXPORTER_OTLP_COMPRESSION to gzip or none")]
     Encoding,

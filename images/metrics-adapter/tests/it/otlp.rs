@@ -1,5 +1,6 @@
 //! OpenTelemetry metrics over HTTP. `sdk` has the tests with a real SDK, also over gRPC.
 
+mod large_page;
 mod sdk;
 
 use std::io::Write as _;
@@ -41,7 +42,7 @@ fn now() -> u64 {
 
 fn orders(instance: &str, temporality: i32, start: u64, value: f64) -> Vec<u8> {
     let resource = [("service.name", "shop"), ("service.instance.id", instance)];
-    let point = number(&[], start, now(), value);
+    let point = number(&[], start, now().max(start + 1), value);
     sample::request(&resource, vec![counter("orders", temporality, vec![point])])
 }
 
@@ -171,25 +172,23 @@ fn what_cannot_be_counted_is_refused_for_good_with_a_remedy() {
 #[test]
 fn a_rejected_point_is_a_partial_success_and_a_finding() {
     let adapter = start(&[]);
-    let start = now();
-    send(&adapter, &orders("", CUMULATIVE, start, 5.0));
-    let response = post(
-        &adapter,
-        "/v1/metrics",
-        PROTOBUF,
-        &orders("", CUMULATIVE, start, 2.0),
-    );
+    let request = orders("", CUMULATIVE, now(), -2.0);
+    let response = post(&adapter, "/v1/metrics", PROTOBUF, &request);
 
     assert_eq!(response.status, 200);
     // After the key and the length of `partial_success`, its field 1 has the number of points.
     assert_eq!(response.body[2..4], [8, 1]);
-    assert!(response.text().contains("orders_total: several processes"));
-    assert!(status(&adapter).contains("cannot be told apart"));
+    assert!(
+        response
+            .text()
+            .contains("orders_total: the point is invalid")
+    );
+    assert!(status(&adapter).contains("were invalid"));
     let own = get(adapter.probe, "/metrics", &[]).text();
     assert_eq!(
         values(
             &own,
-            "metrics_adapter_otlp_rejected_points_total{reason=\"ambiguous\"}"
+            "metrics_adapter_otlp_rejected_points_total{reason=\"invalid\"}"
         ),
         [1.0]
     );

@@ -52,6 +52,15 @@ impl Amount {
         Some(Self { sum, buckets })
     }
 
+    /// The value of a counter, or the number of a histogram's observations.
+    pub(crate) fn size(&self) -> f64 {
+        match &self.buckets {
+            Buckets::None => self.sum,
+            Buckets::Fixed(counts) => counts.iter().map(|count| *count as f64).sum(),
+            Buckets::Exponential(buckets) => buckets.observations().map(|(_, count)| count).sum(),
+        }
+    }
+
     pub(crate) fn heap_bytes(&self) -> usize {
         match &self.buckets {
             Buckets::None => 0,

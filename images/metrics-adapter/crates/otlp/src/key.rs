@@ -21,6 +21,8 @@ pub(crate) enum Role {
     Metric = 6,
     Attribute = 7,
     Delta = 8,
+    Request = 9,
+    Process = 10,
 }
 
 impl Key {
@@ -44,6 +46,11 @@ impl Key {
     #[inline]
     pub(crate) fn and(self, other: Self) -> Self {
         Self(self.0.wrapping_add(other.0), self.1.wrapping_add(other.1))
+    }
+
+    /// A part of the key, to be shown.
+    pub(crate) fn short(self) -> u32 {
+        (self.1 >> 32) as u32
     }
 
     /// Combines the key with a time. Any odd factors give each time a key of its own.

@@ -74,6 +74,18 @@ impl Attribute {
         }
     }
 
+    /// Renames the attribute if it would change one of the labels that name the sender.
+    pub(crate) fn yield_to(mut self, reserved: &[Self]) -> Self {
+        let differs = |it: &Self| !it.value.is_empty() && it.value != self.value;
+        if reserved
+            .iter()
+            .any(|it| it.label == self.label && differs(it))
+        {
+            self.label.insert_str(0, "exported_");
+        }
+        self
+    }
+
     pub(crate) fn has_label(&self, label: &str) -> bool {
         self.label == label
     }
@@ -100,14 +112,14 @@ pub(crate) fn read<'a>(
     Ok(attributes)
 }
 
-/// The names and values of the labels. If several keys have the same name, their values are joined in the order of
+/// The names and values of the labels. If several keys have the same name, their different values are joined in the order of
 /// the keys.
 pub(crate) fn joined<'a>(
     attributes: impl Iterator<Item = &'a Attribute>,
 ) -> Vec<(&'a str, Cow<'a, str>)> {
     let mut sorted = Vec::from_iter(attributes.filter(|it| !it.value.is_empty()));
     sorted.sort();
-    sorted.dedup();
+    sorted.dedup_by(|next, one| (&next.label, &next.value) == (&one.label, &one.value));
 
     let mut labels: Vec<(&str, Cow<'_, str>)> = Vec::with_capacity(sorted.len());
     for attribute in sorted {

@@ -1,28 +1,39 @@
 //! Remembers what each sender has reported, so that nothing is counted twice.
 //!
-//! A cumulative point counts by its increase over its *baseline*, which is the previous point of its stream. A stream
-//! is a series with one instance id and one start time. A delta counts unless its request was seen before.
-//!
-//! The first point of a stream counts in full, unless an earlier process or an expired record may have counted a part
-//! of it. That is ruled out if the stream began after the *horizon*, or if earlier exports of its sender lacked it.
+//! - A sender is its resource. A *run* of it is a set of start times that have come in the same requests.
+//! - A *stream* is a series with one resource and one start time. A cumulative point counts by its increase over an
+//!   earlier point of its stream.
+//! - The first point of a stream counts in full, unless a part of it may have been counted: the stream is older than
+//!   the records, or than its own sender's expiry. Then the point is only a *baseline*.
+//! - A first point without a duration has a value that is older than its process. It is withheld, and counts only if
+//!   the stream never reports again.
+//! - A delta counts unless the same request has come from the same address.
 
+mod ended;
+mod inherited;
+mod instances;
+mod runs;
 mod saved;
-mod senders;
+mod stream;
 
 use std::time::Duration;
 
 use hashbrown::HashMap;
-use serde::{Deserialize, Serialize};
-use statsd::registry::MonotonicSecs;
+use statsd::registry::{MonotonicSecs, Registry};
 use timestamps::WallNs;
 
 use crate::amount::Amount;
 use crate::key::Key;
 use crate::point::Period;
 use crate::report::{Reason, Report};
+use crate::series::Total;
+use ended::Ended;
+use inherited::Inherited;
+use instances::Instances;
+use runs::Runs;
+pub(crate) use runs::{Identity, Run, RunId};
 pub use saved::SavedRecord;
-pub(crate) use senders::{Identity, Sender};
-use senders::{SenderId, Senders};
+use stream::{Count, Stream};
 
 /// The points of one export may come in several requests, and their times differ by less than this.
 const EXPORT_TIME_MAX: Duration = Duration::from_secs(1);
@@ -36,31 +47,34 @@ pub struct Now {
     pub wall: WallNs,
 }
 
-#[derive(Debug)]
-pub(crate) struct Ledger {
-    /// The records are complete for all streams that have started since this time.
-    horizon: WallNs,
-    /// The horizon before any record has expired.
-    first_horizon: WallNs,
-    senders: Senders,
-    baselines: HashMap<Key, Baseline>,
-    /// When each metric with deltas has arrived, by the hash of its content.
-    deltas: HashMap<Key, MonotonicSecs>,
-    bucket_bytes: usize,
-    bytes_max: usize,
-}
+/// A value, and when it was last confirmed.
+type Seen<T> = (T, MonotonicSecs);
 
-#[derive(Clone, Debug, Deserialize, Serialize)]
-struct Baseline {
-    /// The baseline lives as long as this sender, because an SDK may leave out a stream for hours.
-    sender: SenderId,
-    time: WallNs,
-    amount: Amount,
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    /// The records know of all streams that have started since this time.
+    horizon: WallNs,
+    pub(crate) runs: Runs,
+    pub(crate) instances: Instances,
+    pub(crate) inherited: Inherited,
+    ended: Ended,
+    streams: HashMap<Key, Stream>,
+    /// The requests with deltas, by the hash of their content and their address.
+    requests: HashMap<Key, Seen<()>>,
+    /// The memory that streams have on the heap.
+    stream_bytes: usize,
+    ttl: Duration,
+    bytes_max: usize,
 }
 
 /// Whether a time to live that began at `since` has passed.
 fn has_expired(since: MonotonicSecs, ttl: Duration, now: Now) -> bool {
     Duration::from_secs(now.monotonic.0.saturating_sub(since.0).into()) > ttl
+}
+
+fn forget_expired<T>(table: &mut HashMap<Key, Seen<T>>, ttl: Duration, now: Now) {
+    table.retain(|_, (_, seen)| !has_expired(*seen, ttl, now));
+    table.shrink_to(2 * table.len());
 }
 
 /// The memory of a table, which may be half empty.
@@ -69,150 +83,124 @@ fn table_bytes<K, V>(table: &HashMap<K, V>) -> usize {
 }
 
 impl Ledger {
-    pub(crate) fn new(horizon: WallNs, bytes_max: usize) -> Self {
+    pub(crate) fn new(horizon: WallNs, ttl: Duration, bytes_max: usize) -> Self {
         Self {
             horizon,
-            first_horizon: horizon,
-            senders: Senders::default(),
-            baselines: HashMap::new(),
-            deltas: HashMap::new(),
-            bucket_bytes: 0,
+            ttl,
             bytes_max,
+            ..Self::default()
         }
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.senders.bytes()
-            + table_bytes(&self.baselines)
-            + table_bytes(&self.deltas)
-            + self.bucket_bytes
+        self.runs.bytes()
+            + self.instances.bytes()
+            + self.ended.bytes()
+            + table_bytes(&self.streams)
+            + table_bytes(&self.requests)
+            + self.stream_bytes
     }
 
-    fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         self.bytes() < self.bytes_max
     }
 
-    /// Finds the sender that has used one of these periods' start times, or adds one.
-    pub(crate) fn identify(
-        &mut self,
-        identity: Identity,
-        periods: impl Iterator<Item = Period>,
-        now: Now,
-    ) -> Result<Sender, Reason> {
-        let has_room = self.has_room();
-        let sender = self.senders.identify(identity, periods, has_room, now);
-        sender.ok_or(Reason::Limit)
-    }
-
-    /// Lets later requests be recognised by this period. Must be called for the first point of each metric.
-    pub(crate) fn note_period(
-        &mut self,
-        sender: &Sender,
-        period: Period,
-        is_cumulative: bool,
-        now: Now,
-        report: &mut Report,
-    ) {
-        let has_room = self.has_room();
-        let is_shared = self.senders.mark_start(sender, period.start, has_room, now);
-        report.shared_starts += u64::from(is_shared);
-        if !is_cumulative && has_room {
-            self.senders.mark(sender, period.end, now);
-        }
-    }
-
-    /// Whether a request of this instance has arrived within the time to live.
-    pub(crate) fn is_alive(&self, identity: Identity) -> bool {
-        self.senders.is_alive(identity)
-    }
-
-    /// Whether deltas with this content arrive for the first time.
-    pub(crate) fn admit_deltas(&mut self, content: Key, now: Now) -> Result<bool, Reason> {
-        if !self.has_room() && !self.deltas.contains_key(&content) {
+    /// Whether this request arrives for the first time.
+    pub(crate) fn admit_request(&mut self, request: Key, now: Now) -> Result<bool, Reason> {
+        if !self.has_room() && !self.requests.contains_key(&request) {
             return Err(Reason::Limit);
         }
-        Ok(self.deltas.insert(content, now.monotonic).is_none())
+        Ok(self.requests.insert(request, ((), now.monotonic)).is_none())
     }
 
-    /// Passes the increase of a cumulative point to `add`, or `None` if the point counts nothing. The point becomes the
-    /// baseline unless `add` fails, so a later point makes up for a rejected one.
+    /// Adds the increase of a cumulative point to its total. Without a total, a later point makes up for this one.
     pub(crate) fn count(
         &mut self,
-        sender: &Sender,
+        run: &Run,
         series: Key,
         (period, amount): (Period, Amount),
+        total: Result<Total<'_>, Reason>,
         report: &mut Report,
-        add: impl FnOnce(Option<&Amount>) -> Result<(), Reason>,
     ) -> Result<(), Reason> {
-        let stream = series.and(sender.identity.instance_key()).at(period.start);
+        let key = series.and(run.identity.resource).at(period.start);
         let has_room = self.has_room();
-        let next = Baseline {
-            sender: sender.id,
+        let next = Count {
             time: period.end,
             amount,
         };
 
-        let Some(baseline) = self.baselines.get_mut(&stream) else {
-            if !has_room {
-                return Err(Reason::Limit);
+        if let Some(stream) = self.streams.get_mut(&key) {
+            if stream.run != run.id {
+                stream.run = run.id;
+                self.runs.note_stream(run.id, period.start);
             }
-            let is_new =
-                period.start >= self.horizon || period.end > sender.first_export + EXPORT_TIME_MAX;
-            if is_new {
-                add(Some(&next.amount))?;
-                self.insert(stream, period.start, next);
-                return Ok(());
-            }
+            let bytes_before = stream.heap_bytes();
+            stream.advance(next, self.ttl, total?);
+            self.stream_bytes = self.stream_bytes + stream.heap_bytes() - bytes_before;
+            return Ok(());
+        }
+        if !has_room {
+            return Err(Reason::Limit);
+        }
+
+        let has_start = period.start != WallNs::ZERO;
+        let has_ended = self.ended.contains(run.identity, period.start);
+        let is_known = period.start >= self.horizon && !has_ended;
+        let was_missing = period.end > run.record.first_export + EXPORT_TIME_MAX;
+        let is_new = has_start && (is_known || was_missing);
+        // Without start times, only a fall shows a restart.
+        let mut stream = Stream::new(run.id, is_new || !has_start);
+
+        let mut result = Ok(());
+        if !has_ended
+            && let Some(baseline) = self.inherited.baseline(run.identity, series, period.start)
+        {
+            stream.begin_at(baseline);
+            result = total.map(|total| stream.advance(next, self.ttl, total));
+        } else if !is_new {
             report.baselines += 1;
-            report.expired_baselines += u64::from(period.start >= self.first_horizon);
-            self.insert(stream, period.start, next);
-            return add(None);
-        };
-
-        if baseline.sender != sender.id {
-            baseline.sender = sender.id;
-            self.senders.note_stream(sender.id, period.start);
+            report.expired_baselines += u64::from(has_ended);
+            stream.begin_at(next);
+            result = total.map(drop);
+        } else if period.start == period.end {
+            stream.withhold(next, &total?);
+        } else {
+            total?.add(&next.amount);
+            stream.begin_at(next);
         }
-        let has_only_id = period.start == WallNs::ZERO && sender.identity.instance.is_some();
-        match next.amount.since(&baseline.amount) {
-            Some(increase) => add(Some(&increase))?,
-            // A later request has overtaken this one.
-            None if period.end < baseline.time => return Ok(()),
-            // Without start times, only a fall shows a restart.
-            None if has_only_id => add(Some(&next.amount))?,
-            None => return Err(Reason::Ambiguous),
-        }
-        self.bucket_bytes =
-            self.bucket_bytes + next.amount.heap_bytes() - baseline.amount.heap_bytes();
-        *baseline = next;
-        Ok(())
+        self.runs.note_stream(run.id, period.start);
+        self.insert(key, stream);
+        result
     }
 
-    fn insert(&mut self, stream: Key, start: WallNs, baseline: Baseline) {
-        self.senders.note_stream(baseline.sender, start);
-        self.bucket_bytes += baseline.amount.heap_bytes();
-        self.baselines.insert(stream, baseline);
+    fn insert(&mut self, key: Key, stream: Stream) {
+        self.stream_bytes += stream.heap_bytes();
+        self.streams.insert(key, stream);
     }
 
-    /// Forgets senders and requests after their time to live.
-    pub(crate) fn sweep(&mut self, ttl: Duration, now: Now) {
-        self.deltas.retain(|_, seen| !has_expired(*seen, ttl, now));
-        self.deltas.shrink_to(2 * self.deltas.len());
-
-        if let Some(latest_start) = self.senders.sweep(ttl, now) {
-            // A sender whose clock is ahead must not make all new senders look old.
-            let after_start = (latest_start + Duration::from_nanos(1)).min(now.wall - ttl / 2);
-            self.horizon = self.horizon.max(after_start);
-            self.baselines
-                .retain(|_, it| self.senders.contains(it.sender));
-            self.baselines.shrink_to(2 * self.baselines.len());
-            self.bucket_bytes = self
-                .baselines
-                .values()
-                .map(|it| it.amount.heap_bytes())
-                .sum();
-        }
+    /// Forgets runs and requests after their time to live. Returns whether that has changed a total.
+    pub(crate) fn sweep(&mut self, registry: &mut Registry, now: Now) -> bool {
+        forget_expired(&mut self.requests, self.ttl, now);
+        self.instances.sweep(self.ttl, now);
+        self.inherited.sweep(self.ttl, now);
         // The clock may have been set back.
         self.horizon = self.horizon.min(now.wall);
+
+        let gone = self.runs.sweep(self.ttl, now);
+        if gone.is_empty() {
+            return false;
+        }
+        self.ended.add(&gone, self.bytes_max / 4);
+
+        let mut has_counted = false;
+        for (_, stream) in self
+            .streams
+            .extract_if(|_, it| self.runs.seen(it.run).is_none())
+        {
+            self.stream_bytes -= stream.heap_bytes();
+            has_counted |= stream.end(registry, now);
+        }
+        self.streams.shrink_to(2 * self.streams.len());
+        has_counted
     }
 }

@@ -1,7 +1,7 @@
 //! Adds OpenTelemetry metrics to a registry of series. Uses no I/O and no clock.
 //!
 //! Counters and histograms are *totals*: they have one series for each service, to which every process adds its
-//! increments. Other metrics, and those of the host, have one series for each *sender*, which is a process.
+//! increments. Other metrics, and totals that the process only observes, have one series for each process.
 //!
 //! Start reading at [`Receiver::receive`]. `request` and `point` decode a request, `names`, `labels` and `origin` translate it
 //! for Prometheus, `ledger` turns points into increments, and `series` writes to the registry.

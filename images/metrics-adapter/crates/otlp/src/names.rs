@@ -1,5 +1,7 @@
 //! Translates names and units, as OpenTelemetry's specification for Prometheus says.
 
+use statsd::mapping::NonAsciiNames;
+
 const UNITS: [(&str, &str); 27] = [
     ("d", "days"),
     ("h", "hours"),
@@ -44,7 +46,9 @@ const PERIODS: [(&str, &str); 8] = [
 
 /// The name of a metric, with its unit, and with `_total` for a counter.
 pub(crate) fn metric_name(name: &str, unit: &str, is_counter: bool) -> String {
-    let mut name = sanitized(name, |c| c.is_ascii_alphanumeric() || c == ':');
+    let mut name = sanitized(&NonAsciiNames::encode(name), |c| {
+        c.is_ascii_alphanumeric() || c == ':'
+    });
     if is_counter && let Some(stem) = name.strip_suffix("_total") {
         name.truncate(stem.len());
     }
@@ -57,7 +61,7 @@ pub(crate) fn metric_name(name: &str, unit: &str, is_counter: bool) -> String {
 }
 
 pub(crate) fn label_name(key: &str) -> String {
-    sanitized(key, |c| c.is_ascii_alphanumeric())
+    sanitized(&NonAsciiNames::encode(key), |c| c.is_ascii_alphanumeric())
 }
 
 /// Appends words, unless the name already ends with them.
@@ -84,7 +88,9 @@ fn unit_words(unit: &str) -> String {
         Some((unit, period)) => format!("{}_per_{}", word(&UNITS, unit), word(&PERIODS, period)),
         None => word(&UNITS, &unit).to_owned(),
     };
-    label_name(&words).trim_matches('_').to_owned()
+    sanitized(&words, |c| c.is_ascii_alphanumeric())
+        .trim_matches('_')
+        .to_owned()
 }
 
 fn word<'a>(table: &[(&str, &'a str)], unit: &'a str) -> &'a str {
@@ -128,7 +134,12 @@ mod tests {
             ("subtotal", "1", true, "subtotal_total"),
             ("speed", "m/s", false, "speed_meters_per_second"),
             ("rate", "{packet}/s", false, "rate_per_second"),
-            ("2xx--replies/größe", "", false, "_2xx_replies_gr_e"),
+            (
+                "2xx--replies/größe",
+                "",
+                false,
+                "_2xx_replies_gru00f6_u00df_e",
+            ),
             ("job:load", "%", false, "job:load_percent"),
             ("milliseconds", "s", false, "milliseconds_seconds"),
             ("cost", "US $", false, "cost_US"),

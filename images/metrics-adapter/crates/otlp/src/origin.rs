@@ -1,26 +1,21 @@
 //! Derives labels and keys from the resource and the scope of a metric.
 
-use timestamps::WallNs;
+use std::net::IpAddr;
 
 use crate::key::{Key, Role};
 use crate::labels::{self, Attribute, text};
-use crate::ledger::{Identity, Sender};
+use crate::ledger::Identity;
 use crate::request::{Resource, Scope};
 use crate::wire::Malformed;
 
 const SERVICE_NAMESPACE: &str = "service.namespace";
 const SERVICE_NAME: &str = "service.name";
 const INSTANCE_ID: &str = "service.instance.id";
-/// With these attributes, each worker process would add a series to `target_info`.
-const PER_PROCESS: [&str; 4] = [
-    INSTANCE_ID,
-    "process.pid",
-    "process.parent_pid",
-    "process.creation.time",
-];
+const HOST: &str = "host.name";
+const PID: &str = "process.pid";
 
 /// The attributes of a resource.
-pub(crate) struct Target(Vec<Attribute>);
+pub(crate) struct Target(pub(crate) Vec<Attribute>);
 
 /// Labels that many series have, and the part of their keys that stands for them.
 #[derive(Clone, Default)]
@@ -41,40 +36,59 @@ impl Target {
 
     pub(crate) fn identity(&self) -> Identity {
         let service = [SERVICE_NAMESPACE, SERVICE_NAME].map(|key| self.value(key).as_bytes());
-        let instance = self.value(INSTANCE_ID).as_bytes();
+        let service = Key::of_parts(Role::Service, &service);
+        let [has_id, has_host, has_pid] =
+            [INSTANCE_ID, HOST, PID].map(|key| !self.value(key).is_empty());
+
+        // Detectors and collectors can add attributes to a process that has already reported.
+        let identifies =
+            |it: &&Attribute| !(has_id && has_pid) || [INSTANCE_ID, PID].contains(&&*it.key);
+        let keys = self.0.iter().filter(identifies);
+        let keys =
+            keys.map(|it| Key::of_parts(Role::Process, &[it.key.as_bytes(), it.value.as_bytes()]));
         Identity {
-            service: Key::of_parts(Role::Service, &service),
-            instance: (!instance.is_empty()).then(|| Key::of(Role::Instance, instance)),
+            service,
+            instance: has_id.then(|| Key::of(Role::Instance, self.value(INSTANCE_ID).as_bytes())),
+            resource: keys.fold(service, Key::and),
+            // All containers may have the pid 1.
+            names_process: has_id || has_host && has_pid,
         }
+    }
+
+    /// The instance id, or else a text that leads to the process.
+    pub(crate) fn instance_name(&self, peer: IpAddr) -> String {
+        let host = match self.value(HOST) {
+            "" => peer.to_string(),
+            host => host.to_owned(),
+        };
+        match (self.value(INSTANCE_ID), self.value(PID)) {
+            ("", "") => host,
+            ("", pid) => format!("{host}:{pid}"),
+            (id, _) => id.to_owned(),
+        }
+    }
+
+    pub(crate) fn is_micrometer(&self) -> bool {
+        self.value("telemetry.sdk.name") == "io.micrometer"
     }
 
     /// The labels of totals. They are not `job` and `instance`, because Prometheus sets those.
-    pub(crate) fn service_labels(&self) -> CommonLabels {
+    pub(crate) fn service_labels(&self, identity: Identity) -> CommonLabels {
         let attribute = |key: &str| Attribute::new(key.to_owned(), self.value(key).to_owned());
         CommonLabels {
-            key: self.identity().service,
+            key: identity.service,
             attributes: [SERVICE_NAMESPACE, SERVICE_NAME].map(attribute).into(),
         }
     }
+}
 
-    /// The labels of series that belong to one sender.
-    pub(crate) fn sender_labels(&self, sender: &Sender) -> CommonLabels {
-        let instance = match self.value(INSTANCE_ID) {
-            "" if sender.first_start != WallNs::ZERO => sender.first_start.ticks().to_string(),
-            id => id.to_owned(),
-        };
-        let mut labels = self.service_labels();
-        labels.key = labels.key.and(Key::of(Role::Instance, instance.as_bytes()));
-        labels
-            .attributes
-            .push(Attribute::new(INSTANCE_ID.to_owned(), instance));
-        labels
-    }
-
-    /// The labels of `target_info`.
-    pub(crate) fn into_info_labels(mut self) -> Vec<Attribute> {
-        self.0.retain(|it| !PER_PROCESS.contains(&it.key.as_str()));
-        self.0
+impl CommonLabels {
+    /// The labels of series that belong to one process.
+    pub(crate) fn with_instance(mut self, name: String) -> Self {
+        self.key = self.key.and(Key::of(Role::Instance, name.as_bytes()));
+        self.attributes
+            .push(Attribute::new(INSTANCE_ID.to_owned(), name));
+        self
     }
 }
 

@@ -1,63 +1,73 @@
 //! Takes a request apart, and counts each point.
 
+use std::net::IpAddr;
 use std::ops::DerefMut;
 use std::time::Duration;
 
-use hashbrown::HashMap;
-use statsd::registry::{Registry, SeriesId, Shape};
+use statsd::registry::{RETENTION, Registry, Shape};
 use timestamps::WallNs;
 
-use crate::amount::Amount;
 use crate::key::{Key, Role};
 use crate::labels::text;
-use crate::ledger::{Identity, Ledger, Now, SavedRecord, Sender};
+use crate::ledger::{Ledger, Now, Run, SavedRecord};
 use crate::names::metric_name;
 use crate::origin::{CommonLabels, Target, scope_labels};
 use crate::point::{self, Period, Point, Value};
 use crate::report::{Reason, Report};
 use crate::request::{self, Kind, Metric, Resource, Temporality};
-use crate::series::{self, Cache, Family, REPORTED_SUMMARY};
+use crate::series::{self, Cache, Family, Keeper, Order, REPORTED_SUMMARY, Total};
 use crate::wire::Malformed;
 
 /// The number of points after which other users of the registry get a turn.
 const SLICE_POINTS: usize = 512;
 const HELP_BYTES_MAX: usize = 1_024;
-/// OpenTelemetry reserves these names for the host. Each process reports the same counters, with all their past, so
-/// they must not be added up.
-const HOST_PREFIX: &[u8] = b"system.";
+/// The semantic conventions' names for the host, its containers and its cluster. Each process reports the same
+/// counters, with all their past, so they must not be added up.
+const OBSERVED: [&str; 4] = ["system.*", "hw.*", "container.*", "k8s.*"];
 
-/// The limits of a [`Receiver`].
-#[derive(Clone, Copy, Debug)]
+/// The settings of a [`Receiver`].
+#[derive(Clone, Debug)]
 pub struct Settings {
     /// A sender that is silent for this long has gone.
     pub ttl: Duration,
     /// The memory for the bookkeeping. Beyond it, points that need a new record are rejected.
     pub bytes_max: usize,
+    /// Further counters and histograms that are not added up. A name may end in `*`.
+    pub per_process: Vec<String>,
 }
 
 /// Adds requests to a registry. It must always be the same registry.
 #[derive(Debug)]
 pub struct Receiver {
-    ttl: Duration,
+    settings: Settings,
     ledger: Ledger,
     cache: Cache,
-    /// Sums of deltas that can fall. They get no points while they are constant, so they live as long as their sender.
-    levels: HashMap<SeriesId, Identity>,
+}
+
+/// The context that all metrics of a request share.
+struct Arrival<'a> {
+    request: &'a [u8],
+    peer: IpAddr,
+    now: Now,
+    /// Whether the request is no retry. Only deltas need to know.
+    is_first: Option<Result<bool, Reason>>,
+    report: Report,
 }
 
 /// The context that all metrics of a resource share.
-struct Source {
-    sender: Sender,
-    /// The hash of all attributes.
-    key: Key,
+struct Source<'a> {
+    run: Run,
+    resource: Resource<'a>,
+    is_micrometer: bool,
     service_labels: CommonLabels,
-    sender_labels: CommonLabels,
+    process_labels: CommonLabels,
 }
 
 /// The context that all points of a metric share.
 struct Context<'a> {
-    metric: &'a Metric<'a>,
-    sender: &'a Sender,
+    kind: Kind,
+    is_delta: bool,
+    source: &'a Source<'a>,
     family: Family<'a>,
     key: Key,
     now: Now,
@@ -68,27 +78,33 @@ impl Receiver {
     #[must_use]
     pub fn new(settings: Settings, now: WallNs) -> Self {
         Self {
-            ttl: settings.ttl,
-            ledger: Ledger::new(now, settings.bytes_max),
+            ledger: Ledger::new(now, settings.ttl, settings.bytes_max),
+            settings,
             cache: Cache::default(),
-            levels: HashMap::new(),
         }
     }
 
-    /// Adds the points of an `ExportMetricsServiceRequest`. `lock` is called for each slice of them.
+    /// Adds the points of an `ExportMetricsServiceRequest` from `peer`. `lock` is called for each slice of them.
     ///
     /// # Errors
     /// The request cannot be decoded, and nothing has changed.
     pub fn receive<G: DerefMut<Target = Registry>>(
         &mut self,
         request: &[u8],
+        peer: IpAddr,
         lock: impl Fn() -> G,
         now: Now,
     ) -> Result<Report, Malformed> {
         request::check(request)?;
-        let mut report = Report::default();
+        let mut arrival = Arrival {
+            request,
+            peer,
+            now,
+            is_first: None,
+            report: Report::default(),
+        };
         for resource in request::resources(request).flatten() {
-            let source = self.read_source(resource, &mut lock(), now);
+            let source = self.read_source(resource, &mut lock(), &arrival);
             for scope in resource.scopes().flatten() {
                 let labels = scope_labels(&scope);
                 for metric in scope.metrics().flatten() {
@@ -99,31 +115,33 @@ impl Receiver {
                             (&metric, &name),
                             (source, labels),
                             &lock,
-                            now,
-                            &mut report,
+                            &mut arrival,
                         ),
                         (Err(reason), _) => Err(*reason),
                         _ => Err(Reason::Invalid),
                     };
 
                     let points = metric.points().count() as u64;
-                    report.points += points;
+                    arrival.report.points += points;
                     if let Err(reason) = result {
-                        report.reject(reason, &name, points);
+                        arrival.report.reject(reason, &name, points);
                     }
                 }
             }
         }
-        Ok(report)
+        Ok(arrival.report)
     }
 
-    /// Forgets senders that have gone. Should be called every few seconds.
-    pub fn sweep(&mut self, registry: &mut Registry, now: Now) {
-        self.ledger.sweep(self.ttl, now);
-        self.cache.sweep(registry);
-        self.levels.retain(|id, identity| {
-            self.ledger.is_alive(*identity) && registry.shift(*id, 0.0, now.monotonic)
-        });
+    /// Forgets senders that have gone, and returns whether that has changed a total. Should be called every few seconds.
+    pub fn sweep(&mut self, registry: &mut Registry, now: Now) -> bool {
+        self.cache.sweep(registry, &self.ledger);
+        self.ledger.sweep(registry, now)
+    }
+
+    /// The time from the last request of a total's sender until the total expires.
+    #[must_use]
+    pub fn total_ttl(&self) -> Duration {
+        self.settings.ttl + RETENTION
     }
 
     /// The estimated memory beside the registry.
@@ -144,13 +162,13 @@ impl Receiver {
         self.cache = Cache::default();
     }
 
-    /// Identifies the sender, and updates `target_info`.
-    fn read_source(
+    /// Identifies the sender, and updates its `target_info`.
+    fn read_source<'a>(
         &mut self,
-        resource: Resource<'_>,
+        resource: Resource<'a>,
         registry: &mut Registry,
-        now: Now,
-    ) -> Result<Source, Reason> {
+        &Arrival { peer, now, .. }: &Arrival<'_>,
+    ) -> Result<Source<'a>, Reason> {
         let target = Target::read(resource)?;
         let periods = resource
             .scopes()
@@ -158,43 +176,74 @@ impl Receiver {
             .flat_map(|scope| scope.metrics().flatten())
             .flat_map(|metric| metric.points().flatten())
             .flat_map(Period::read);
-        let sender = self.ledger.identify(target.identity(), periods, now)?;
+        let has_room = self.ledger.has_room();
+        let run = self
+            .ledger
+            .runs
+            .identify(target.identity(), periods, has_room, now);
+        let run = run.ok_or(Reason::Limit)?;
+        let name = self
+            .ledger
+            .instances
+            .assign(&run, target.instance_name(peer), now);
+        let service_labels = target.service_labels(run.identity);
         let source = Source {
-            key: Key::of(Role::Resource, resource.description),
-            service_labels: target.service_labels(),
-            sender_labels: target.sender_labels(&sender),
-            sender,
+            run,
+            resource,
+            is_micrometer: target.is_micrometer(),
+            process_labels: service_labels.clone().with_instance(name),
+            service_labels,
         };
 
         let info = Family {
             name: "target_info",
             help: "Attributes of an OpenTelemetry resource",
-            labels: [&[], &[]],
-            ttl: self.ttl,
+            labels: [&source.process_labels.attributes, &[]],
+            ttl: self.settings.ttl,
+            is_total: false,
         };
-        let labels = target.into_info_labels();
-        if !labels.is_empty()
-            && let Ok(id) = series::intern(registry, &info, &labels, Shape::Gauge, now.monotonic)
-        {
+        if let Ok(id) = series::intern(registry, &info, target.0, Shape::Gauge, now.monotonic) {
             registry.set(id, 1.0, now.monotonic);
+            // A join fails if a process has two series.
+            self.cache
+                .replace(registry, source.process_labels.key, Some(id));
         }
         Ok(source)
+    }
+
+    fn is_observed(&self, name: &[u8]) -> bool {
+        let more = self.settings.per_process.iter().map(String::as_str);
+        OBSERVED
+            .into_iter()
+            .chain(more)
+            .any(|pattern| match pattern.strip_suffix('*') {
+                Some(prefix) => name.starts_with(prefix.as_bytes()),
+                None => name == pattern.as_bytes(),
+            })
     }
 
     /// An error rejects all points of the metric.
     fn receive_metric<G: DerefMut<Target = Registry>>(
         &mut self,
         (metric, name): (&Metric<'_>, &str),
-        (source, scope): (&Source, &CommonLabels),
+        (source, scope): (&Source<'_>, &CommonLabels),
         lock: impl Fn() -> G,
-        now: Now,
-        report: &mut Report,
+        arrival: &mut Arrival<'_>,
     ) -> Result<(), Reason> {
-        let is_shared = metric.kind.is_total() && !metric.name.starts_with(HOST_PREFIX);
-        let (owner, ttl) = if is_shared {
-            (&source.service_labels, Duration::ZERO)
+        let now = arrival.now;
+        let is_delta = metric.temporality == Temporality::Delta;
+        // Micrometer sends the tasks that are running now as a histogram, in either temporality.
+        let is_level = matches!(metric.kind, Kind::Histogram | Kind::ExponentialHistogram)
+            && metric.name.ends_with(b".active")
+            && (source.is_micrometer || !is_delta);
+        let is_total = metric.kind.is_total()
+            && !is_level
+            && !self.is_observed(metric.name)
+            && !self.is_observed(name.as_bytes());
+        let owner = if is_total {
+            &source.service_labels
         } else {
-            (&source.sender_labels, self.ttl)
+            &source.process_labels
         };
         let key = Key::of_parts(
             Role::Metric,
@@ -203,13 +252,15 @@ impl Receiver {
         .and(scope.key);
         let help = text(&metric.description[..metric.description.len().min(HELP_BYTES_MAX)]);
         let context = Context {
-            metric,
-            sender: &source.sender,
+            kind: metric.kind,
+            is_delta: is_delta && !is_level,
+            source,
             family: Family {
                 name,
                 help: &help,
                 labels: [&owner.attributes, &scope.attributes],
-                ttl,
+                ttl: self.settings.ttl,
+                is_total,
             },
             key: key.and(owner.key),
             now,
@@ -217,17 +268,32 @@ impl Receiver {
 
         let mut points = metric.points().flatten().peekable();
         if let Some(Ok(period)) = points.peek().map(|point| Period::read(point)) {
-            let is_cumulative = metric.temporality == Temporality::Cumulative;
-            self.ledger
-                .note_period(&source.sender, period, is_cumulative, now, report);
+            let has_room = self.ledger.has_room();
+            let (runs, run) = (&mut self.ledger.runs, &source.run);
+            runs.mark(run, period.start, has_room, now);
+            if metric.temporality != Temporality::Cumulative {
+                runs.mark(run, period.end, has_room, now);
+            }
+            arrival.report.shared_starts +=
+                u64::from(has_room && runs.shares_start(run, period.start, now));
         }
-        if metric.temporality == Temporality::Delta {
-            let content = Key::of(Role::Delta, metric.data).and(key).and(source.key);
-            if !self.ledger.admit_deltas(content, now)? {
+        if is_delta {
+            let is_first = (*arrival.is_first.get_or_insert_with(|| {
+                let parts = [arrival.request, &arrival.peer.to_string().into_bytes()];
+                self.ledger
+                    .admit_request(Key::of_parts(Role::Request, &parts), now)
+            }))?;
+            if !is_first
+                || self
+                    .ledger
+                    .inherited
+                    .has_deltas(key, metric.data, source.resource.description)
+            {
                 return Ok(());
             }
         }
 
+        let report = &mut arrival.report;
         while points.peek().is_some() {
             let mut registry = lock();
             for point in points.by_ref().take(SLICE_POINTS) {
@@ -247,71 +313,83 @@ impl Receiver {
         report: &mut Report,
     ) -> Result<(), Reason> {
         let Context {
-            metric,
-            sender,
-            family,
-            ..
-        } = context;
-        let now = context.now.monotonic;
-        let Some(Point { period, value }) = Point::read(metric.kind, encoded)? else {
-            return Ok(());
-        };
-        let mut key = context.key;
-        for attribute in point::attributes(metric.kind, encoded) {
+            kind,
+            is_delta,
+            source,
+            ref family,
+            mut key,
+            now,
+        } = *context;
+        let (run, now) = (&source.run, now.monotonic);
+        let point = Point::read(kind, encoded)?;
+        for attribute in point::attributes(kind, encoded) {
             key = key.and(Key::of(Role::Attribute, attribute?));
         }
-        let series = (key, point::attributes(metric.kind, encoded));
-        let is_delta = metric.temporality == Temporality::Delta;
+        let Some(Point { period, mut value }) = point else {
+            if !family.is_total {
+                self.cache.replace(registry, key, None);
+            }
+            return Ok(());
+        };
 
-        match value {
+        let options = match &mut value {
             Value::Total { amount, bounds } => {
-                let options = series::histogram_options(&amount.buckets, bounds);
-                let add = |increase: Option<&Amount>| {
-                    let shape = options.as_ref().map_or(Shape::Counter, Shape::Histogram);
-                    let id = self.cache.find(registry, series, family, shape, now)?.id;
-                    if let Some(options) = &options
-                        && !registry.prepare_histogram(id, options, self.ttl, now)
-                    {
+                series::histogram_options(&amount.buckets, std::mem::take(bounds))
+            }
+            _ => None,
+        };
+        let shape = match value {
+            Value::Total { .. } => options.as_ref().map_or(Shape::Counter, Shape::Histogram),
+            Value::Number(_) => Shape::Gauge,
+            Value::Summary { .. } => Shape::Summary(&REPORTED_SUMMARY),
+        };
+        let series = (key, point::attributes(kind, encoded));
+        let entry =
+            self.cache
+                .find(registry, series, family, shape, now)
+                .and_then(|entry| {
+                    entry.keeper = None;
+                    if options.as_ref().is_some_and(|it| {
+                        !registry.prepare_histogram(entry.id, it, family.ttl, now)
+                    }) {
                         return Err(Reason::Buckets);
                     }
-                    if let Some(increase) = increase {
-                        series::add(registry, id, increase, now);
+                    // Replicas without a name may align their deltas, so that one run goes on through all deployments.
+                    if family.is_total && (run.identity.names_process || !is_delta) {
+                        entry.keeper = Some(Keeper::Run(run.id));
+                    } else if !family.is_total && is_delta {
+                        entry.keeper = Some(Keeper::Instance(source.process_labels.key));
                     }
-                    Ok(())
-                };
-                if is_delta {
-                    return add(Some(&amount));
-                }
-                self.ledger
-                    .count(sender, key, (period, amount), report, add)?;
+                    Ok(entry)
+                });
+
+        if family.is_total
+            && !is_delta
+            && let Value::Total { amount, .. } = value
+        {
+            let total = entry.map(|entry| Total::new(registry, entry.id, now));
+            return self.ledger.count(run, key, (period, amount), total, report);
+        }
+        let entry = entry?;
+        let order = if is_delta {
+            Order::Next
+        } else {
+            entry.advance(period, family.ttl)
+        };
+        match value {
+            _ if order == Order::Late => {}
+            _ if order == Order::Twin => self.ledger.runs.note_twin(run.id),
+            Value::Total { amount, .. } if is_delta => {
+                Total::new(registry, entry.id, now).add(&amount)
             }
-            Value::Number(change) if is_delta => {
-                let id = self
-                    .cache
-                    .find(registry, series, family, Shape::Gauge, now)?
-                    .id;
-                registry.shift(id, change, now);
-                self.levels.insert(id, sender.identity);
-            }
-            Value::Number(number) => {
-                let entry = self
-                    .cache
-                    .find(registry, series, family, Shape::Gauge, now)?;
-                if entry.advance(period, self.ttl)? {
-                    registry.set(entry.id, number, now);
-                }
-            }
+            Value::Total { amount, .. } => Total::new(registry, entry.id, now).set(&amount),
+            Value::Number(change) if is_delta => _ = registry.shift(entry.id, change, now),
+            Value::Number(number) => _ = registry.set(entry.id, number, now),
             Value::Summary {
                 quantiles,
                 sum,
                 count,
-            } => {
-                let shape = Shape::Summary(&REPORTED_SUMMARY);
-                let entry = self.cache.find(registry, series, family, shape, now)?;
-                if entry.advance(period, self.ttl)? {
-                    registry.set_summary(entry.id, quantiles, sum, count, now);
-                }
-            }
+            } => registry.set_summary(entry.id, quantiles, sum, count, now),
         }
         Ok(())
     }

@@ -17,9 +17,6 @@ pub enum Reason {
     /// The series has other buckets.
     #[error("another sender uses other buckets for this histogram")]
     Buckets,
-    /// The point contradicts an earlier one that seems to have the same sender.
-    #[error("several processes cannot be told apart")]
-    Ambiguous,
 }
 
 /// The result of one request, or the sum of many.
@@ -39,13 +36,7 @@ pub struct Report {
 
 impl Reason {
     /// All reasons, in the order of their declaration.
-    pub const ALL: [Self; 5] = [
-        Self::Invalid,
-        Self::Conflict,
-        Self::Limit,
-        Self::Buckets,
-        Self::Ambiguous,
-    ];
+    pub const ALL: [Self; 4] = [Self::Invalid, Self::Conflict, Self::Limit, Self::Buckets];
 
     /// The value of a label.
     #[must_use]
@@ -55,7 +46,6 @@ impl Reason {
             Self::Conflict => "conflict",
             Self::Limit => "limit",
             Self::Buckets => "buckets",
-            Self::Ambiguous => "ambiguous",
         }
     }
 }

@@ -96,6 +96,8 @@ pub struct NumberPoint {
     pub value: Option<f64>,
     #[prost(message, repeated, tag = "7")]
     pub attributes: Vec<KeyValue>,
+    #[prost(uint32, tag = "8")]
+    pub flags: u32,
 }
 
 #[derive(Clone, Message)]
@@ -208,6 +210,7 @@ pub fn number(pairs: Pairs<'_>, start: u64, end: u64, value: f64) -> NumberPoint
         end,
         value: Some(value),
         attributes: attributes(pairs),
+        flags: 0,
     }
 }
 

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use hashbrown::HashMap;
 use statsd::registry::{
-    HistogramOptions, MonotonicSecs, Refused, Registry, SeriesId, Shape, Spec, SummaryOptions,
+    HistogramOptions, MonotonicSecs, RETENTION, Refused, Registry, SeriesId, SeriesName, Shape,
+    Spec, SummaryOptions,
 };
+use timestamps::WallNs;
 
 use crate::amount::{Amount, Buckets};
 use crate::key::Key;
 use crate::labels::{self, Attribute};
+use crate::ledger::{Ledger, RunId};
 use crate::point::Period;
 use crate::report::Reason;
 use crate::wire::Malformed;
@@ -31,9 +34,12 @@ pub(crate) static REPORTED_SUMMARY: SummaryOptions = SummaryOptions {
 pub(crate) struct Family<'a> {
     pub(crate) name: &'a str,
     pub(crate) help: &'a str,
+    /// The labels of the sender, and those of the scope.
     pub(crate) labels: [&'a [Attribute]; 2],
-    /// Zero if the series never expire.
+    /// The time to live of senders.
     pub(crate) ttl: Duration,
+    /// Whether the processes of a service add up in a series, which outlives them.
+    pub(crate) is_total: bool,
 }
 
 /// Series by the key of their encoded attributes, so that a known point needs no labels.
@@ -45,6 +51,30 @@ pub(crate) struct Entry {
     pub(crate) id: SeriesId,
     /// The period of the value that a series of one sender shows.
     shown: Option<Period>,
+    pub(crate) keeper: Option<Keeper>,
+}
+
+/// Keeps a series alive that gets no points while it is constant.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Keeper {
+    Run(RunId),
+    Instance(Key),
+}
+
+/// How a point relates to the one that a series of one process shows.
+#[derive(PartialEq, Eq)]
+pub(crate) enum Order {
+    Next,
+    Late,
+    /// The point is newer, but comes from an older run.
+    Twin,
+}
+
+/// A counter or histogram in the registry.
+pub(crate) struct Total<'a> {
+    registry: &'a mut Registry,
+    id: SeriesId,
+    now: MonotonicSecs,
 }
 
 impl Cache {
@@ -62,62 +92,110 @@ impl Cache {
         now: MonotonicSecs,
     ) -> Result<&mut Entry, Reason> {
         if !self.0.get(&key).is_some_and(|it| registry.is_live(it.id)) {
-            let id = intern(registry, family, &labels::read(attributes, "")?, shape, now)?;
+            let id = intern(registry, family, labels::read(attributes, "")?, shape, now)?;
             // Any number of keys can lead to an overflow series.
             let series: u64 = registry.counters().series.iter().sum();
             if self.0.len() as u64 > 2 * series + SPARE_ENTRIES {
                 self.0.clear();
             }
-            self.0.insert(key, Entry { id, shown: None });
+            self.0.insert(key, Entry::new(id));
         }
         self.0.get_mut(&key).ok_or(Reason::Limit)
     }
 
-    pub(crate) fn sweep(&mut self, registry: &Registry) {
-        self.0.retain(|_, entry| registry.is_live(entry.id));
+    /// Removes the series of this key from the registry, unless it is `successor`.
+    pub(crate) fn replace(
+        &mut self,
+        registry: &mut Registry,
+        key: Key,
+        successor: Option<SeriesId>,
+    ) {
+        if let Some(Entry { id, .. }) = self.0.remove(&key)
+            && Some(id) != successor
+            && registry.has_own_labels(id)
+        {
+            registry.delete(id);
+        }
+        self.0.extend(successor.map(|id| (key, Entry::new(id))));
+    }
+
+    /// Also forgets overflow series, because their points may have room by now.
+    pub(crate) fn sweep(&mut self, registry: &mut Registry, ledger: &Ledger) {
+        self.0.retain(|_, entry| {
+            let seen = entry.keeper.and_then(|keeper| match keeper {
+                Keeper::Run(id) => ledger.runs.seen(id),
+                Keeper::Instance(name) => ledger.instances.seen(name),
+            });
+            if let Some(seen) = seen {
+                registry.confirm(entry.id, seen);
+            }
+            registry.has_own_labels(entry.id)
+        });
         self.0.shrink_to(2 * self.0.len());
     }
 }
 
 impl Entry {
-    /// Whether a value of this period replaces the one that the series shows.
-    pub(crate) fn advance(&mut self, period: Period, ttl: Duration) -> Result<bool, Reason> {
+    fn new(id: SeriesId) -> Self {
+        Self {
+            id,
+            shown: None,
+            keeper: None,
+        }
+    }
+
+    /// Records the period if it is the next one.
+    pub(crate) fn advance(&mut self, period: Period, ttl: Duration) -> Order {
         if let Some(shown) = self.shown {
             // A much older time is no delayed request, but a clock that was set back.
             if period.end < shown.end && shown.end.since(period.end) < ttl {
-                return Ok(false);
+                return Order::Late;
             }
-            if period.start < shown.start && period.end >= shown.end {
-                return Err(Reason::Ambiguous);
+            if period.start != WallNs::ZERO && period.start < shown.start && period.end >= shown.end
+            {
+                return Order::Twin;
             }
         }
         self.shown = Some(period);
-        Ok(true)
+        Order::Next
     }
 }
 
 pub(crate) fn intern(
     registry: &mut Registry,
     family: &Family<'_>,
-    attributes: &[Attribute],
+    attributes: Vec<Attribute>,
     shape: Shape<'_>,
     now: MonotonicSecs,
 ) -> Result<SeriesId, Reason> {
-    let joined = labels::joined(family.labels.into_iter().flatten().chain(attributes));
+    let attributes = Vec::from_iter(
+        attributes
+            .into_iter()
+            .map(|it| it.yield_to(family.labels[0])),
+    );
+    let joined = labels::joined(family.labels.into_iter().flatten().chain(&attributes));
     let pairs = Vec::from_iter(joined.iter().map(|(name, value)| (*name, &**value)));
     let spec = Spec {
         name: family.name,
         help: family.help,
         shape,
         labels: &pairs,
-        ttl: family.ttl,
+        ttl: if family.is_total {
+            family.ttl + RETENTION
+        } else {
+            family.ttl
+        },
     };
-    registry
+    let id = registry
         .intern(&spec, now)
         .map_err(|refused| match refused {
             Refused::Conflict => Reason::Conflict,
             Refused::Limit => Reason::Limit,
-        })
+        })?;
+    if family.is_total {
+        registry.allow_eviction(id);
+    }
+    Ok(id)
 }
 
 /// The options of the histogram that takes these buckets, or `None` for a counter.
@@ -134,20 +212,30 @@ pub(crate) fn histogram_options(buckets: &Buckets, bounds: Vec<f64>) -> Option<H
     })
 }
 
-pub(crate) fn add(registry: &mut Registry, id: SeriesId, increase: &Amount, now: MonotonicSecs) {
-    match &increase.buckets {
-        Buckets::None => {
-            registry.add(id, increase.sum, now);
-        }
-        Buckets::Fixed(counts) => registry.add_counts(id, counts, increase.sum, now),
-        Buckets::Exponential(buckets) => {
-            registry.add_native(
-                id,
-                buckets.scale(),
-                buckets.observations(),
-                increase.sum,
-                now,
-            );
+impl<'a> Total<'a> {
+    pub(crate) fn new(registry: &'a mut Registry, id: SeriesId, now: MonotonicSecs) -> Self {
+        Self { registry, id, now }
+    }
+
+    pub(crate) fn name(&self) -> SeriesName {
+        self.registry.name_of(self.id)
+    }
+
+    pub(crate) fn set(&mut self, amount: &Amount) {
+        self.registry.clear(self.id);
+        self.add(amount);
+    }
+
+    pub(crate) fn add(&mut self, increase: &Amount) {
+        let Self { id, now, .. } = *self;
+        match &increase.buckets {
+            Buckets::None => _ = self.registry.add(id, increase.sum, now),
+            Buckets::Fixed(counts) => self.registry.add_counts(id, counts, increase.sum, now),
+            Buckets::Exponential(buckets) => {
+                let observations = buckets.observations();
+                self.registry
+                    .add_native(id, buckets.scale(), observations, increase.sum, now);
+            }
         }
     }
 }

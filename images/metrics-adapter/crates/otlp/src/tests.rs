@@ -1,10 +1,13 @@
 //! Sends requests to a receiver with a simulated clock.
 
 mod damage;
+mod lifetimes;
 mod rules;
+mod senders;
 mod totals;
 
 use std::cell::RefCell;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use exposition::{Format, Page, read};
@@ -13,7 +16,7 @@ use statsd::registry::{
 };
 use timestamps::WallNs;
 
-use crate::sample::{self, Metric, Pairs};
+use crate::sample::{self, Metric, Pairs, counter, number};
 use crate::{Now, Receiver, Report, SavedRecord, Settings};
 
 const SECOND: u64 = 1_000_000_000;
@@ -23,6 +26,7 @@ const TTL_SECONDS: u64 = 300;
 const SETTINGS: Settings = Settings {
     ttl: Duration::from_secs(TTL_SECONDS),
     bytes_max: 1 << 20,
+    per_process: Vec::new(),
 };
 const LIMITS: Limits = Limits {
     family_series_max: 100,
@@ -32,10 +36,25 @@ const LIMITS: Limits = Limits {
     overflow: Overflow::Fold,
 };
 
+/// Times are seconds after [`BEGIN`].
+fn time(seconds: i64) -> u64 {
+    BEGIN.saturating_add_signed(seconds * SECOND.cast_signed())
+}
+
+fn orders(temporality: i32, start: i64, end: i64, value: f64) -> Metric {
+    counter(
+        "orders",
+        temporality,
+        vec![number(&[], time(start), time(end), value)],
+    )
+}
+
 struct Adapter {
     registry: RefCell<Registry>,
     receiver: Receiver,
     time: u64,
+    /// The address of the next requests.
+    peer: IpAddr,
 }
 
 impl Adapter {
@@ -44,6 +63,7 @@ impl Adapter {
             registry: RefCell::new(Registry::new(LIMITS)),
             receiver: Receiver::new(SETTINGS, WallNs::new(time)),
             time,
+            peer: [10, 0, 0, 1].into(),
         }
     }
 
@@ -57,7 +77,7 @@ impl Adapter {
     fn receive(&mut self, request: &[u8]) -> Result<Report, crate::Malformed> {
         let now = self.now();
         self.receiver
-            .receive(request, || self.registry.borrow_mut(), now)
+            .receive(request, self.peer, || self.registry.borrow_mut(), now)
     }
 
     /// Sends one metric of the service `shop`. An empty `instance` is no id.

@@ -15,7 +15,9 @@ const FIXED_32: u64 = 5;
 
 /// Error: the bytes are not the expected message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the body is not an ExportMetricsServiceRequest in protobuf")]
+#[error(
+    "the body is not an ExportMetricsServiceRequest in protobuf, or has a resource, scope or name above 256 KiB"
+)]
 pub struct Malformed;
 
 /// The contents of the fields with this number. The iterator ends after an error.

@@ -226,7 +226,15 @@ impl Mapping {
     /// # Errors
     /// The first error in the file.
     pub fn parse(file: &Path, text: &str) -> Result<Self, ConfigError> {
-        file::parse(file, text)
+        file::parse(file, text, NonAsciiNames::Encode)
+    }
+
+    /// Like [`Mapping::parse`], with the names of `statsd_exporter` as the default.
+    ///
+    /// # Errors
+    /// The first error in the file.
+    pub fn parse_as_exporter(file: &Path, text: &str) -> Result<Self, ConfigError> {
+        file::parse(file, text, NonAsciiNames::Replace)
     }
 
     /// The rules in the order of the file.

@@ -21,6 +21,7 @@
 mod cardinality;
 mod cell;
 mod clock;
+mod eviction;
 mod expiry;
 mod families;
 mod gauge_parts;
@@ -48,9 +49,11 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 
 use cell::Cell;
 pub use clock::{MonotonicSecs, TtlSecs};
+pub use eviction::RETENTION;
 use families::{Families, Family, FamilyId};
 pub use gauge_sum::GaugeChange;
 pub use page::Cursor;
+pub use reported::SeriesName;
 pub use saved::{CopyCursor, InvalidSeries};
 pub use saved_format::SavedSeries;
 pub use spec::{
@@ -92,6 +95,10 @@ pub struct Registry {
     due: BTreeSet<(MonotonicSecs, u32)>,
     /// A series has had a time to live; before that none is compared.
     has_ttl: bool,
+    /// Whether a family was ever evictable.
+    has_evictable: bool,
+    /// The family, if any, and the second of the last search that has found nothing to evict.
+    last_vain_eviction: Option<(Option<FamilyId>, MonotonicSecs)>,
     /// Whether a series was ever restored. Before that, new lines need not look for restored families.
     has_restored: bool,
     /// Numbers families and series in the order of their making; never repeats. [`Registry::set_wall_time`] raises it

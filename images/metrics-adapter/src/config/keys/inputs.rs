@@ -100,12 +100,16 @@ pub(crate) struct GraphiteKeys {
 }
 
 #[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) struct OtlpKeys {
     /// Listen address for gRPC and HTTP, such as `":4317"`, or a list.
     pub(crate) listen: Texts,
     /// Idle time after which a sender expires. It must exceed the export interval.
     #[schemars(extend("default" = Time(OTLP_TTL)))]
     pub(crate) ttl: Option<Time>,
+    /// Counters and histograms that keep one series for each process, such as `[db.commits, "pg.*"]`.
+    #[serde(default)]
+    pub(crate) per_process: Texts,
 }
 
 // === pulled inputs and modules ===
@@ -185,8 +189,8 @@ pub(crate) struct UrlKeys {
 /// For `jmx` and the inputs over HTTP.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct ReplicaKeys {
-    /// `true` reads each address of the host, and adds the label `replica`. `false` accepts several addresses as
-    /// one server, such as a load balancer. Without this key, several addresses cause a warning.
+    /// `true` reads each address of the host, and adds the label `replica`. `false` takes all addresses for one
+    /// server, such as a load balancer. Without this key, `--replicas` decides.
     pub(crate) replicas: Option<bool>,
 }
 

@@ -3,25 +3,12 @@
 use expect_test::expect;
 use exposition::Format;
 
-use super::{Adapter, BEGIN, SECOND, TTL_SECONDS};
+use super::{Adapter, BEGIN, TTL_SECONDS, orders, time};
 use crate::Reason;
 use crate::sample::{
     Buckets, CUMULATIVE, DELTA, Data, ExponentialPoint, HistogramPoint, Metric, Quantile,
     SummaryPoint, counter, metric, number, points,
 };
-
-/// Times are seconds after [`BEGIN`].
-fn time(seconds: i64) -> u64 {
-    BEGIN.saturating_add_signed(seconds * SECOND.cast_signed())
-}
-
-fn orders(temporality: i32, start: i64, end: i64, value: f64) -> Metric {
-    counter(
-        "orders",
-        temporality,
-        vec![number(&[], time(start), time(end), value)],
-    )
-}
 
 fn level(temporality: i32, start: i64, end: i64, value: f64) -> Metric {
     let point = number(&[], time(start), time(end), value);
@@ -71,16 +58,18 @@ fn workers_share_a_total_and_keep_their_own_gauges_until_they_expire() {
     expect![[r#"
         active{service_instance_id="a",service_name="shop"} 2
         active{service_instance_id="b",service_name="shop"} 2
-        active{service_instance_id="1000003000000000",service_name="shop"} 2
+        active{service_instance_id="10.0.0.1",service_name="shop"} 2
         orders_total{service_name="shop"} 15
-        target_info{service_name="shop"} 1
+        target_info{service_instance_id="a",service_name="shop"} 1
+        target_info{service_instance_id="b",service_name="shop"} 1
+        target_info{service_instance_id="10.0.0.1",service_name="shop"} 1
     "#]]
     .assert_eq(&(adapter.lines("active") + &adapter.lines("orders") + &adapter.lines("target")));
 
     adapter.wait(TTL_SECONDS + 2);
     assert_eq!(adapter.lines("active") + &adapter.lines("target"), "");
     assert_eq!(adapter.sum("orders_total"), 15.0);
-    assert!(adapter.receiver.bytes() < 1_000, "{:?}", adapter.receiver);
+    assert!(adapter.receiver.bytes() < 2_000, "{:?}", adapter.receiver);
 
     let report = adapter.send("b", orders(CUMULATIVE, 2, 400, 9.0));
     assert_eq!(
@@ -115,19 +104,6 @@ fn an_old_sender_gives_a_baseline_but_its_later_series_count_in_full() {
         let sums = ["orders", "visits", "errors"].map(|name| adapter.sum(name));
         assert_eq!(sums, [2.0, 0.0, 3.0]);
     }
-}
-
-#[test]
-fn senders_that_cannot_be_told_apart_never_inflate_a_total() {
-    let mut adapter = Adapter::at(BEGIN);
-    let mut ambiguous = 0;
-    for (end, value) in [(10, 8.0), (11, 3.0), (20, 9.0), (21, 4.0)] {
-        ambiguous += adapter
-            .send("", orders(CUMULATIVE, 1, end, value))
-            .rejected(Reason::Ambiguous)
-            .0;
-    }
-    assert_eq!((ambiguous, adapter.sum("orders_total")), (2, 9.0));
 }
 
 #[test]
@@ -245,7 +221,9 @@ fn attributes_become_labels_in_any_order() {
         ("http.route", "/\"a\"\n"),
         ("a_b", "2"),
         ("a.b", "1"),
-        ("service.name", "shop"),
+        ("service_name", "shop"),
+        ("名前", "3"),
+        ("国", "4"),
     ];
     for value in [1.0, 2.0] {
         adapter.send(
@@ -259,9 +237,14 @@ fn attributes_become_labels_in_any_order() {
         pairs.reverse();
     }
     expect![[r#"
-        hits_total{a_b="1;2",http_route="/\"a\"\n",service_name="shop"} 2
+        hits_total{a_b="1;2",http_route="/\"a\"\n",service_name="shop",u540d_u524d_="3",u56fd_="4"} 2
     "#]]
     .assert_eq(&adapter.lines("hits"));
+
+    let point = number(&[("service_name", "db")], time(1), time(2), 1.0);
+    adapter.send("a", counter("calls", CUMULATIVE, vec![point]));
+    let expected = "calls_total{exported_service_name=\"db\",service_name=\"shop\"} 1\n";
+    assert_eq!(adapter.lines("calls"), expected);
 }
 
 #[test]

@@ -32,13 +32,18 @@ struct Defaults {
 }
 
 /// Reads, checks and compiles a file.
-pub(super) fn parse(file: &Path, text: &str) -> Result<Mapping, ConfigError> {
+pub(super) fn parse(
+    file: &Path,
+    text: &str,
+    names: super::NonAsciiNames,
+) -> Result<Mapping, ConfigError> {
     let root = Node::parse(file, text)?;
     let top = Field::top(file, &root);
     let keys: FileKeys = top.deserialize()?;
     let mut warnings = Vec::new();
     let mut defaults = Defaults::default();
     defaults.settings.histogram.native_bucket_factor = NATIVE_BUCKET_FACTOR;
+    defaults.settings.non_ascii_names = names;
     if let Some(section) = keys.defaults {
         defaults.read(&section.field(&top), &mut warnings)?;
     }

@@ -6,9 +6,9 @@ use std::borrow::Cow;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NonAsciiNames {
     /// Each character becomes `_`, as in `statsd_exporter`. Different names can become the same.
-    #[default]
     Replace,
     /// Each character becomes `u`, its hexadecimal code point and `_`, so different names stay different.
+    #[default]
     Encode,
 }
 
@@ -18,6 +18,15 @@ impl NonAsciiNames {
         if self == Self::Replace || name.is_ascii() {
             return escape(name);
         }
+        Cow::Owned(escape(&Self::encode(name)).into_owned())
+    }
+
+    /// Encodes the characters outside ASCII.
+    #[must_use]
+    pub fn encode(name: &str) -> Cow<'_, str> {
+        if name.is_ascii() {
+            return Cow::Borrowed(name);
+        }
         let mut encoded = String::new();
         for character in name.chars() {
             if character.is_ascii() {
@@ -26,6 +35,6 @@ impl NonAsciiNames {
                 encoded.push_str(&format!("u{:04x}_", u32::from(character)));
             }
         }
-        Cow::Owned(escape(&encoded).into_owned())
+        Cow::Owned(encoded)
     }
 }

@@ -12,19 +12,29 @@ impl Registry {
     ///
     /// No series expires early, and each at most a second late.
     pub fn sweep(&mut self, now: MonotonicSecs) {
-        let mut families = Vec::new();
+        let mut expired = Vec::new();
         while let Some(&(due, index)) = self.due.first()
             && due <= now
         {
             let slot = &self.slots[index as usize];
             if slot.ttl.is_limited() && slot.expires_at() <= now {
-                families.push(slot.family);
-                self.remove(index);
-                self.counters.expired += 1;
+                self.due.pop_first();
+                expired.push(index);
             } else {
                 // Later than now, or not any more.
                 self.watch(index);
             }
+        }
+        self.counters.expired += expired.len() as u64;
+        self.remove_all(expired);
+    }
+
+    /// Removes series, and the families that become empty.
+    pub(super) fn remove_all(&mut self, indexes: impl IntoIterator<Item = u32>) {
+        let mut families = Vec::new();
+        for index in indexes {
+            families.push(self.slots[index as usize].family);
+            self.remove(index);
         }
         families.sort_unstable();
         families.dedup();
@@ -77,7 +87,7 @@ impl Registry {
 
 impl super::Slot {
     /// The second in which the series expires, unless it is updated before.
-    fn expires_at(&self) -> MonotonicSecs {
+    pub(super) fn expires_at(&self) -> MonotonicSecs {
         self.touched.after_ttl(self.ttl)
     }
 }

@@ -32,6 +32,8 @@ pub(super) struct Family {
     pub(super) stored: CellKind,
     /// Whether the family comes from a saved state and has received no line since.
     pub(super) is_only_restored: bool,
+    /// See [`super::Registry::allow_eviction`].
+    pub(super) is_evictable: bool,
 }
 
 /// Slots of a family. A single one needs no memory on the heap.

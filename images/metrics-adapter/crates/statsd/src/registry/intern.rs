@@ -10,7 +10,7 @@ use super::render::{self, LabelChanges};
 use super::{MonotonicSecs, Overflow, Refused, Registry, SeriesId, Shape, Slot, Spec, TtlSecs};
 
 /// Labels of the overflow series, which gets the samples of series that exceed a limit.
-const OVERFLOW: &str = "overflow=\"true\"";
+pub(super) const OVERFLOW: &str = "overflow=\"true\"";
 /// Budget for label text, in bytes per series of the series limit.
 const LABEL_BYTES_PER_SERIES: usize = 1_024;
 /// Additional bytes of a shared text.
@@ -69,13 +69,17 @@ impl Registry {
         }
         let members = family.map_or(0, |family| self.family(family).members.as_slice().len());
         let series_max = self.limits.series_max;
-        let full = members >= self.limits.family_series_max
+        let is_family_full = members >= self.limits.family_series_max;
+        let full = is_family_full
             || self.counters.series.iter().sum::<u64>() >= series_max as u64
             || self.label_bytes + text.len() > series_max.saturating_mul(LABEL_BYTES_PER_SERIES)
             || !self.has_room(cost(spec, text, family.is_none()), 0);
         if !full {
             let family = family.unwrap_or_else(|| self.make_family(spec, stored));
             return Ok(self.make(family, text, spec, now));
+        }
+        if self.evict(family.filter(|_| is_family_full), now) {
+            return self.intern_rendered(spec, stored, text, now);
         }
         let fold = self.limits.overflow == Overflow::Fold;
         let family = family.filter(|_| fold).ok_or(Refused::Limit)?;
@@ -108,7 +112,7 @@ impl Registry {
         self.hasher.hash_one((family, text))
     }
 
-    fn find(&self, family: FamilyId, text: &str) -> Option<u32> {
+    pub(super) fn find(&self, family: FamilyId, text: &str) -> Option<u32> {
         let same = |index: &u32| {
             let slot = &self.slots[*index as usize];
             slot.family == family && *slot.labels == *text
@@ -225,6 +229,7 @@ impl Registry {
             members: Members::default(),
             options: Options::None,
             is_only_restored: false,
+            is_evictable: false,
             bytes,
         })
     }

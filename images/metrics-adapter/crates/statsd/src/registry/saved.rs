@@ -152,7 +152,11 @@ impl Registry {
             }
         }
 
-        let index = interned?.index;
+        let id = interned?;
+        if saved.is_evictable {
+            self.allow_eviction(id);
+        }
+        let index = id.index;
         if !self.reset_cell(index, shape, now) {
             return Err(Refused::Limit);
         }
@@ -236,6 +240,7 @@ impl SavedSeries {
                 .map(|(name, value)| (name.to_owned(), value.into_owned()))
                 .collect(),
             expires_in_seconds,
+            is_evictable: family.is_evictable,
             value: Value::of(&slot.cell, now)?,
         })
     }
@@ -249,6 +254,7 @@ impl SavedSeries {
             help: text,
             labels: BTreeMap::new(),
             expires_in_seconds: 1,
+            is_evictable: false,
             value: Value::Gauge(Number(0.0)),
         }
     }
@@ -268,6 +274,14 @@ impl SavedSeries {
                 .labels
                 .get("overflow")
                 .is_some_and(|value| value == "true")
+    }
+
+    /// Gives a time to live to an OTLP total that commit 13b9f1e9 has saved without one.
+    pub fn limit_otlp_total(&mut self, ttl: Duration) {
+        if self.expires_in_seconds == 0 && self.labels.contains_key("otel_scope_name") {
+            self.expires_in_seconds = TtlSecs::rounded_up(ttl).0;
+            self.is_evictable = true;
+        }
     }
 
     /// Sets a counter, histogram or summary to zero. Other series keep their value.

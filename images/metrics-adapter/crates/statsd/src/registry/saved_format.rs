@@ -21,6 +21,9 @@ pub struct SavedSeries {
     pub(super) labels: BTreeMap<String, String>,
     /// The rest of the time to live; 0 if the series never expires.
     pub(super) expires_in_seconds: u32,
+    /// See [`super::Registry::allow_eviction`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_evictable: bool,
     pub(super) value: Value,
 }
 

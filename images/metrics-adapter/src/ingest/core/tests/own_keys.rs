@@ -41,11 +41,11 @@ mappings: [{match: jobs, name: jobs, signed_gauges: shift}, {match: heat, name: 
 fn names_outside_ascii_are_counted_or_kept_apart() {
     let lines = ["注文:1|c", "在庫:5|c", "t:1|c|#ä:1,ö:2", "plain:1|c|#a:ü"].repeat(2);
 
-    let (samples, counters) = after("", &lines);
+    let (samples, counters) = after("defaults: {non_ascii_names: replace}", &lines);
     assert_eq!(samples, ["__ 12", r#"plain{a="ü"} 2"#, r#"t{_="2"} 2"#]);
     assert_eq!(counters.non_ascii_replaced, 6);
 
-    let (samples, counters) = after("defaults: {non_ascii_names: encode}", &lines);
+    let (samples, counters) = after("", &lines);
     let expected = [
         r#"plain{a="ü"} 2"#,
         r#"t{u00e4_="1",u00f6_="2"} 2"#,

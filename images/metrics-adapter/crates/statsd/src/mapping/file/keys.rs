@@ -52,8 +52,8 @@ pub(super) struct DefaultsKeys {
     /// Whether a gauge with a sign, such as `-5`, is changed by that amount (`shift`, the default) or gets that value
     /// (`set`, as DogStatsD clients mean it). Not in `statsd_exporter`.
     pub(super) signed_gauges: Option<SignedGaugesWord>,
-    /// Whether a character outside ASCII in the name of a metric or tag becomes `_` (`replace`, the default) or its
-    /// code point, such as `u00f6_` (`encode`). Not in `statsd_exporter`.
+    /// Whether a character outside ASCII in the name of a metric or tag becomes its code point, such as `u00f6_`
+    /// (`encode`, the default), or `_` (`replace`, the default in `statsd_exporter` mode). Not in `statsd_exporter`.
     pub(super) non_ascii_names: Option<NonAsciiNamesWord>,
     /// Tags and labels to remove. Series that differ only in them are aggregated. The list of a rule replaces that of
     /// the defaults. Not in `statsd_exporter`.
@@ -101,8 +101,8 @@ pub(super) struct RuleKeys {
     /// Whether a gauge with a sign, such as `-5`, is changed by that amount (`shift`, the default) or gets that value
     /// (`set`, as DogStatsD clients mean it). Not in `statsd_exporter`.
     pub(super) signed_gauges: Option<SignedGaugesWord>,
-    /// Whether a character outside ASCII in the name of a metric or tag becomes `_` (`replace`, the default) or its
-    /// code point, such as `u00f6_` (`encode`). Not in `statsd_exporter`.
+    /// Whether a character outside ASCII in the name of a metric or tag becomes its code point, such as `u00f6_`
+    /// (`encode`, the default), or `_` (`replace`, the default in `statsd_exporter` mode). Not in `statsd_exporter`.
     pub(super) non_ascii_names: Option<NonAsciiNamesWord>,
     /// Tags and labels to remove. Series that differ only in them are aggregated. The list of a rule replaces that of
     /// the defaults. Not in `statsd_exporter`.

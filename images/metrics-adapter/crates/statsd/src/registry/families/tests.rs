@@ -9,6 +9,7 @@ use super::{BLOCK_FAMILIES_MAX, Families, Family, Members};
 fn family(name: &str) -> Family {
     Family {
         is_only_restored: false,
+        is_evictable: false,
         serial: 1,
         name: name.into(),
         help: Arc::default(),
