@@ -30,7 +30,9 @@ use ::statsd::mapping::Mapping;
 use ::statsd::registry::Limits;
 use management::settings::ProcessEnvironment;
 use management::settings::yaml::read_file;
-use management::{ConfigError, Environment, Invocation, LoadError, Location};
+use management::{
+    ConfigError, Environment, Invocation, LoadError, Loaded, Location, Subcommand, UsualFile,
+};
 
 use crate::IMAGE;
 use crate::ingest::IngestConfig;
@@ -45,13 +47,19 @@ pub use pulled::{JsonConfig, ModuleConfig, PulledConfig, PulledKind};
 pub use remote::{Addressing, Remote};
 pub use web::WebConfig;
 
+const USUAL_FILE: UsualFile = UsualFile("/etc/metrics-adapter/metrics-adapter.yml");
+
 /// The flags of this process as they stand now: typed, in the environment, in the file.
 ///
 /// # Errors
 /// A flag is invalid.
 pub fn load() -> Result<Invocation<Args>, LoadError> {
-    let argv = unlinked(std::env::args_os());
-    management::load(&IMAGE, command(), argv, &ProcessEnvironment, read_settings)
+    let needs_file =
+        |loaded: &Loaded<Args>| matches!(loaded.subcommand, Subcommand::Run | Subcommand::Check(_));
+    USUAL_FILE.load(command, needs_file, |command| {
+        let argv = unlinked(std::env::args_os());
+        management::load(&IMAGE, command, argv, &ProcessEnvironment, read_settings)
+    })
 }
 
 /// The parsed command line.
@@ -169,6 +177,9 @@ impl Config {
         let (Request::Own { args, .. } | Request::Statsd { args, .. } | Request::Jmx { args, .. }) =
             request;
         prometheus::add_flags(&mut config, args, env)?;
+        for input in &mut config.pulled {
+            input.kind.complete_addressing(args.replicas, config.mode);
+        }
         pushed::add_otlp_flags(&mut config.ingest, args);
         config.check_addresses()?;
         config.check_expected_images()?;
@@ -326,7 +337,14 @@ pub(crate) fn size(number: u64) -> usize {
 /// # Errors
 /// With the file's name, line and key.
 pub(crate) fn mapping(path: &Path) -> Result<Mapping, ConfigError> {
-    let mut mapping = Mapping::parse(path, &read_file(path)?)?;
+    read_mapping(path, Mapping::parse)
+}
+
+fn read_mapping(
+    path: &Path,
+    parse: fn(&Path, &str) -> Result<Mapping, ConfigError>,
+) -> Result<Mapping, ConfigError> {
+    let mut mapping = parse(path, &read_file(path)?)?;
     place(path, &mut mapping.warnings);
     Ok(mapping)
 }

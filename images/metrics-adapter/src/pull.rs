@@ -1,9 +1,9 @@
 //! Pulled inputs, which are scraped when `/metrics` is requested.
 //!
 //! All requests that wait for an input share one scrape. If a scrape takes longer than a request can wait, it
-//! continues, and the request gets the last good result unless that is too old. A scrape is overdue after twice the
+//! continues, and the input is down for that request, unless an earlier result has come too late for all. A scrape is overdue after twice the
 //! configured timeout, or after the longest timeout of its requests, whichever is later. It is also overdue when
-//! no request has waited for it during one whole timeout. A Prometheus input has no stale results, so only the timeouts
+//! no request has waited for it during one whole timeout. A Prometheus input has no late results, so only the timeouts
 //! of its requests count.
 //!
 //! An overdue scrape counts as failed. That of a JSON input is cancelled. That of a JVM continues as long as its
@@ -25,7 +25,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use exposition::Family;
 use jmx_rules::RuleCounters;
 use management::outcomes::{Outcomes, Setback};
 use management::{LoggedReasons, NamedMutex};
@@ -35,7 +34,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
 pub(crate) use self::pod::Sidecars;
-use crate::config::{PullLimits, PulledConfig, size};
+use crate::config::{PullLimits, PulledConfig};
 use crate::memory::{Account, EVICTION_REMEDY, Evicted, Slot};
 use crate::scrape::Scraped;
 use crate::scrape_failure::Failure;
@@ -55,11 +54,18 @@ const HEARTBEAT_MAX: Duration = Duration::from_secs(10);
 /// Maximum number of heartbeats at the same time: each may block a thread for as long.
 const HEARTBEATS_MAX: usize = 8;
 
+/// A result that no request has got is shown up to this age. Prometheus scrapes at least as often.
+const LATE_AGE_MAX: Duration = Duration::from_mins(2);
+
 static HEARTBEATS: Semaphore = Semaphore::const_new(HEARTBEATS_MAX);
 
 /// The error of a JVM whose scrape is overdue.
 const STILL_WAITING: &str =
     "the JVM did not respond in time; no new scrape starts until it responds or disconnects";
+
+/// The error of a JVM whose rules have refused samples.
+const BEYOND_JMX_LIMITS: &str = "an MBean has over 128 properties, or all have too many values for one scrape; \
+     leave some out with `excludeObjectNames`";
 
 /// How long a request waits for pull inputs.
 #[derive(Clone, Copy, Debug)]
@@ -79,15 +85,12 @@ struct LastSuccess {
     families: Option<Arc<Slot>>,
     has_data: bool,
     at: Instant,
+    /// When a request first got it.
+    shown_at: Option<Instant>,
 }
 
-/// A successful scrape.
-#[derive(Debug)]
-struct Stored {
-    /// `None` for a sidecar that shows no page.
-    slot: Option<Arc<Slot>>,
-    rules: RuleCounters,
-}
+/// The result of a successful scrape. `None` for a sidecar that shows no page.
+type Stored = Option<Arc<Slot>>;
 
 #[derive(Debug, Default)]
 struct State {
@@ -97,6 +100,8 @@ struct State {
     running: bool,
     /// How the last one ended, and how long it took.
     last: Option<(Result<(), Failure>, Duration)>,
+    /// Whether a request has got nothing new since then.
+    has_missed: bool,
     /// When the last one ended.
     ended_at: Option<Instant>,
     good: Option<LastSuccess>,
@@ -130,7 +135,7 @@ pub struct Counters {
     pub stale: AtomicU64,
     /// Requests that joined a running scrape.
     pub shared: AtomicU64,
-    /// Series left out because there were too many.
+    /// Series beyond the limit.
     pub dropped: AtomicU64,
     /// The recent scrapes, for the status.
     pub outcomes: Outcomes,
@@ -174,6 +179,15 @@ impl Deadlines {
     /// How long a request waits for DNS or for the list of the pod, before it uses the previous result.
     fn discovery_wait(self) -> Duration {
         (self.expires_at - self.now) / 4
+    }
+}
+
+// === impl LastSuccess ===
+
+impl LastSuccess {
+    fn show(&mut self) -> Option<Arc<Slot>> {
+        self.shown_at.get_or_insert_with(Instant::now);
+        self.families.clone()
     }
 }
 
@@ -259,7 +273,14 @@ impl Pulled {
     pub fn is_up(self: &Arc<Self>) -> Option<bool> {
         self.members()
             .iter()
-            .filter_map(|member| Some(member.last_result()?.is_ok()))
+            .filter_map(|member| {
+                let has_missed = member.state().has_missed;
+                if has_missed {
+                    Some(false)
+                } else {
+                    Some(member.last_result()?.is_ok())
+                }
+            })
             .min()
     }
 
@@ -307,16 +328,18 @@ impl Pulled {
             let mine = self.begin(timeout)?;
             let waited = ended.wait_for(|number| *number >= mine);
             if tokio::time::timeout_at(wait.into(), waited).await.is_err() {
-                return Some(self.late());
+                return Some(self.late(deadlines.now));
             }
             if !std::mem::take(&mut may_repeat) || !self.has_failed_early(timeout) {
                 break;
             }
         }
-        let state = self.state();
-        let good = state.good.clone().and_then(|good| good.families);
+        let mut state = self.state();
         Some(match state.last.clone() {
-            Some((Ok(()), _)) => self.snapshot(&state, good, Ok(())),
+            Some((Ok(()), _)) => {
+                let families = state.good.as_mut().and_then(LastSuccess::show);
+                self.snapshot(&state, families, Ok(()))
+            }
             Some((Err(error), _)) => self.snapshot(&state, None, Err(error)),
             None => self.snapshot(&state, None, Err(Failure("not scraped yet".to_owned()))),
         })
@@ -331,23 +354,34 @@ impl Pulled {
         state.running || state.first_timeout < timeout || took >= state.first_timeout
     }
 
-    /// The last good result, for a request that has timed out.
-    fn late(&self) -> Snapshot {
+    /// The response to a request that has timed out. A direct scrape of a slow page has no series either.
+    fn late(&self, arrival: Instant) -> Snapshot {
         self.counters().timeouts.fetch_add(1, Ordering::Relaxed);
-        let state = self.state();
-        // A direct scrape of a slow page has no series either.
-        let young = |good: &LastSuccess| {
-            good.at.elapsed() <= self.limits.stale_max && !self.config.kind.is_prometheus()
+        let state = &mut *self.state();
+        let is_last = matches!(state.last, Some((Ok(()), _)));
+        let mut good = state.good.as_mut().filter(|good| good.families.is_some());
+
+        let is_new = |good: &mut &mut LastSuccess| {
+            is_last
+                && good.shown_at.is_none_or(|at| at >= arrival)
+                && good.at.elapsed() <= LATE_AGE_MAX
         };
-        let Some(good) = state.good.clone().filter(young) else {
-            return self.snapshot(
-                &state,
-                None,
-                Err(Failure("the scrape timed out".to_owned())),
-            );
-        };
-        self.counters().stale.fetch_add(1, Ordering::Relaxed);
-        self.snapshot(&state, good.families, Ok(()))
+        if let Some(good) = good.take_if(is_new) {
+            let families = good.show();
+            return self.snapshot(state, families, Ok(()));
+        }
+
+        let stale = good.filter(|good| good.at.elapsed() < self.limits.stale_max);
+        let families = stale.and_then(|good| good.families.clone());
+        self.counters()
+            .stale
+            .fetch_add(families.is_some().into(), Ordering::Relaxed);
+        state.has_missed = state.running;
+        self.snapshot(
+            state,
+            families,
+            Err(Failure("the scrape timed out".to_owned())),
+        )
     }
 
     fn snapshot(
@@ -359,7 +393,7 @@ impl Pulled {
         Snapshot {
             input: self.name().to_owned(),
             is_replica: self.replica_outcomes.is_some(),
-            slot: families.or(state.page.clone()).filter(|_| result.is_ok()),
+            slot: families.or(state.page.clone().filter(|_| result.is_ok())),
             families: Arc::default(),
             labels: self.config.labels.clone(),
             jmx: self.source.is_jmx().then(|| snapshot::JmxScrapeStats {
@@ -487,17 +521,33 @@ impl Pulled {
         self.ended.send_replace(number);
     }
 
-    /// Hands the metrics of a scrape to the memory guard, which has those of a page already.
+    /// Hands the metrics of a scrape to the memory guard, which has those of a page already. A scrape that has lost
+    /// series to a limit fails, because sums over the others would be wrong.
     fn store(&self, scraped: Scraped) -> Result<Stored, Failure> {
-        let slot = if self.config.kind.is_prometheus() {
-            scraped.page
-        } else {
-            Some(self.account.store(self.limited(scraped.families))?)
+        let previous = std::mem::replace(&mut self.state().rules, scraped.rules);
+        if scraped.rules.refused_samples > previous.refused_samples {
+            return Err(Failure(BEYOND_JMX_LIMITS.to_owned()));
+        }
+
+        let series_max = self.limits.pulled_series_max;
+        let series: usize = scraped.families.iter().map(|it| it.samples.len()).sum();
+        let dropped = match &scraped.page {
+            Some(slot) => slot.with(|it| it.page.dropped).unwrap_or_default(),
+            None => (series as u64).saturating_sub(series_max),
         };
-        Ok(Stored {
-            slot,
-            rules: scraped.rules,
-        })
+        if dropped > 0 {
+            self.counters()
+                .dropped
+                .fetch_add(dropped, Ordering::Relaxed);
+            return Err(Failure(format!(
+                "the source has more than {series_max} series; select fewer, or raise --pulled-series-max"
+            )));
+        }
+
+        if self.config.kind.is_prometheus() {
+            return Ok(scraped.page);
+        }
+        Ok(Some(self.account.store(scraped.families)?))
     }
 
     /// Frees the page unless a request waits for it, because no later request can use it.
@@ -563,24 +613,21 @@ impl Pulled {
         let input = self.name();
         let mut state = self.state();
         let result = match result {
-            Ok(Stored { slot, rules }) => {
+            Ok(slot) => {
                 let mut has_data = false;
                 if let Some(slot) = &slot {
                     // An eviction shows when the response is written.
-                    let _ = slot.with(|it| {
-                        has_data = !it.page.is_empty() || !it.families.is_empty();
-                        let dropped = &self.counters().dropped;
-                        dropped.fetch_add(it.page.dropped, Ordering::Relaxed);
-                    });
+                    let _ =
+                        slot.with(|it| has_data = !it.page.is_empty() || !it.families.is_empty());
                 }
                 let is_page = self.config.kind.is_prometheus();
                 state.good = Some(LastSuccess {
                     families: slot.clone().filter(|_| !is_page),
                     has_data,
                     at: Instant::now(),
+                    shown_at: None,
                 });
                 state.page = slot.filter(|_| is_page);
-                state.rules = rules;
                 // This page may be evicted like the previous one, so it is no recovery yet.
                 if !std::mem::take(&mut state.was_evicted) {
                     state.logged_reasons.clear();
@@ -603,25 +650,7 @@ impl Pulled {
         state.last = Some((result, took));
         state.ended_at = Some(Instant::now());
         state.running = false;
-    }
-
-    /// Drops the series beyond `--pulled-series-max`, starting with the last family.
-    fn limited(&self, mut families: Vec<Family>) -> Vec<Family> {
-        let mut room = size(self.limits.pulled_series_max);
-        let mut dropped = 0;
-        for family in &mut families {
-            let over = family.samples.len().saturating_sub(room);
-            family.samples.truncate(family.samples.len() - over);
-            room -= family.samples.len();
-            dropped += over as u64;
-        }
-        if dropped > 0 {
-            self.counters()
-                .dropped
-                .fetch_add(dropped, Ordering::Relaxed);
-            families.retain(|family| !family.samples.is_empty());
-        }
-        families
+        state.has_missed = false;
     }
 
     /// Keeps an idle connection alive until the input is removed.

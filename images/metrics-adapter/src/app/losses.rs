@@ -14,7 +14,7 @@ use crate::state::AppState;
 const OVERFLOW: Loss = Loss::warning(
     "overflow",
     "new series were folded or dropped at a limit",
-    "drop the label with high cardinality in the mapping, or raise --series-max or the memory limit",
+    "drop the label with high cardinality in the application or the mapping, or raise --series-max or the memory limit",
 );
 const COARSENED: Loss = Loss::warning(
     "precision",
@@ -43,7 +43,7 @@ const REFUSED: Loss = Loss::warning(
 );
 const DROPPED: Loss = Loss::warning(
     "dropped series",
-    "pulled series were dropped at a limit",
+    "pulled series were beyond a limit, so their scrapes failed",
     "select fewer metrics, or raise --pulled-series-max",
 );
 const OMITTED: Loss = Loss::warning(

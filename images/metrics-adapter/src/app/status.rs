@@ -25,7 +25,6 @@ pub(super) fn describe(app: &AppState, facts: &mut Facts) {
     let targets = live.probes.sessions();
     add_scraped("Targets", &targets, event_lifetime(), facts);
 
-    add_unexplained_addresses(&configured, facts);
     if live.sidecars.as_ref().is_some_and(|it| it.is_alone()) {
         let remedy = "let the sidecars share this container's network, or remove --pod-metrics";
         facts.report(
@@ -76,22 +75,6 @@ pub(super) fn describe(app: &AppState, facts: &mut Facts) {
     if !has_data {
         let remedy = "check that the application sends to an input's address, or that the adapter is scraped and its rules match";
         facts.report(Level::Warning, "data", "no input has any data", remedy);
-    }
-}
-
-fn add_unexplained_addresses(inputs: &[Arc<Pulled>], facts: &mut Facts) {
-    let mut causes = Vec::new();
-    for input in inputs {
-        if let Some((host, count)) = input.unexplained_addresses() {
-            causes.push(format!(
-                "the input {} reads only one of the {count} addresses of {host}",
-                input.name()
-            ));
-        }
-    }
-    if !causes.is_empty() {
-        let remedy = "in the configuration file, give the input `replicas: true` to read each address, or `replicas: false` for a load balancer";
-        facts.report(Level::Warning, "replicas", &causes.join("; "), remedy);
     }
 }
 

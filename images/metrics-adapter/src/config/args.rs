@@ -39,6 +39,10 @@ pub struct Args {
     #[arg(long, value_name = "[NAME=]URL", value_delimiter = ',')]
     pub prometheus: Vec<String>,
 
+    /// Whether the addresses of a pulled input's host are separate processes [default: if they are several and private]
+    #[arg(long, value_name = "BOOL")]
+    pub replicas: Option<bool>,
+
     /// Also serve the metrics of all our sidecars in the pod
     #[arg(long)]
     pub pod_metrics: bool,
@@ -100,14 +104,14 @@ pub struct PullLimits {
     /// Part of the scraper's timeout that is reserved for sending the response
     #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = duration::parse)]
     pub scrape_margin: Duration,
-    /// When a JMX, Jolokia or JSON input times out, serve its last result up to this age
-    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration::parse)]
+    /// When a JMX, Jolokia or JSON input times out, repeat its last result up to this age; the input is still down
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
     pub stale_max: Duration,
     /// Maximum size of a JSON, Jolokia or Prometheus response, and of a decompressed OTLP request. Parsing a Jolokia response takes about 15 times its size in memory
     #[arg(long, value_name = "BYTES", default_value_t = 16 << 20,
           value_parser = bytes::within(1024..=1 << 30))]
     pub body_bytes_max: u64,
-    /// Maximum number of series per JMX, Jolokia, JSON or Prometheus input; the rest are dropped
+    /// Maximum number of series per JMX, Jolokia, JSON or Prometheus input; a scrape with more fails
     #[arg(long, value_name = "COUNT", default_value_t = 200_000,
           value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub pulled_series_max: u64,

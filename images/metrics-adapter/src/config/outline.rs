@@ -47,6 +47,7 @@ pub(super) const HELP: Outline = Outline {
                 "statsd-listen",
                 "otlp-listen",
                 "prometheus",
+                "replicas",
                 "pod-metrics",
                 "pod-expect",
             ],

@@ -10,8 +10,8 @@ use jmx::session::Target;
 use jmx_rules::JmxConfig;
 use statsd::mapping::Mapping;
 
-use super::Fingerprint;
 use super::remote::{Addressing, Remote};
+use super::{Fingerprint, Mode};
 
 /// A pulled input.
 #[derive(Clone, Debug)]
@@ -119,6 +119,13 @@ impl PulledConfig {
     /// The input for one address of this input's host.
     pub(crate) fn replica_at(&self, address: SocketAddr) -> Self {
         let mut replica = self.clone();
+        for (name, _) in replica
+            .labels
+            .iter_mut()
+            .filter(|(name, _)| name == REPLICA)
+        {
+            name.insert_str(0, "exported_");
+        }
         replica
             .labels
             .push((REPLICA.to_owned(), address.ip().to_string()));
@@ -212,6 +219,28 @@ impl PulledKind {
             Self::Json(json) => json.remote.addressing,
             Self::Jmx { addressing, .. } => *addressing,
             Self::Attach { .. } => Addressing::OneServer,
+        }
+    }
+
+    /// Decides the addressing of an input without the key `replicas`, unless only DNS can.
+    pub(super) fn complete_addressing(&mut self, flag: Option<bool>, mode: Mode) {
+        let host = self.authority().unwrap_or_default().to_ascii_lowercase();
+        let (addressing, is_https) = match self {
+            Self::Jolokia { remote, .. }
+            | Self::Prometheus { remote, .. }
+            | Self::Json(JsonConfig { remote, .. }) => {
+                (&mut remote.addressing, remote.tls.is_some())
+            }
+            Self::Jmx { addressing, .. } => (addressing, false),
+            Self::Attach { .. } => return,
+        };
+        let is_one_server = mode != Mode::Own || is_https || host.starts_with("localhost:");
+        if *addressing == Addressing::Unstated {
+            *addressing = match flag {
+                Some(true) => Addressing::Replicas,
+                None if !is_one_server => Addressing::Unstated,
+                _ => Addressing::OneServer,
+            };
         }
     }
 

@@ -28,7 +28,7 @@ pub struct Remote {
 /// Whether the addresses of an input's host are separate replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Addressing {
-    /// The configuration does not say. Any address is used.
+    /// The configuration does not say. Several private addresses are replicas.
     Unstated,
     /// All addresses lead to the same metrics.
     OneServer,

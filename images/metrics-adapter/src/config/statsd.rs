@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use management::{ConfigError, Location};
 use statsd::Dialects;
-use statsd::mapping::Mapping;
+use statsd::mapping::{Mapping, NonAsciiNames};
 
 use super::args::{Args, StatsdArgs};
 use super::keys::inputs::READ_BUFFER;
 use super::pushed;
-use super::{Config, Mode, invalid_flag, is_listen, mapping};
+use super::{Config, Mode, invalid_flag, is_listen, read_mapping};
 use crate::ingest::IngestConfig;
 
 /// `statsd_exporter` caches names. The adapter caches lines with their tags, so one name needs many entries.
@@ -56,8 +56,12 @@ pub(super) fn load(args: &Args, flags: &StatsdArgs) -> Result<Config, ConfigErro
         }
     };
     let mapping = match flags.mapping_config.as_str() {
-        "" => Mapping::default(),
-        path => mapping(Path::new(path))?,
+        "" => {
+            let mut mapping = Mapping::default();
+            mapping.unmapped.non_ascii_names = NonAsciiNames::Replace;
+            mapping
+        }
+        path => read_mapping(Path::new(path), Mapping::parse_as_exporter)?,
     };
     let switches = flags.switches;
     let ingest = IngestConfig {

@@ -121,7 +121,7 @@ fn scrapes(inputs: &[Arc<Pulled>], all: &mut Families) {
     );
     counter(
         "metrics_adapter_input_dropped_series_total",
-        "Series dropped because of --pulled-series-max",
+        "Series beyond --pulled-series-max, which made their scrapes fail",
         |it| &it.dropped,
     );
 }

@@ -1,7 +1,7 @@
 //! Keeps an input for each address of a scaled service.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
 
 use anyhow::{Context, ensure};
@@ -21,7 +21,7 @@ type Replicas = BTreeMap<SocketAddr, Arc<Pulled>>;
 #[derive(Debug)]
 pub(super) struct Host {
     name: Arc<Name>,
-    /// Empty without `replicas: true`.
+    /// Empty if the host is one server.
     replicas: Mutex<Replicas>,
     /// The replicas, and former ones whose scrape still runs. A blocked JVM that leaves DNS and returns must not get
     /// a second scrape, which would block another of its threads.
@@ -32,8 +32,7 @@ impl Host {
     pub(super) fn of(config: &PulledConfig) -> Option<Self> {
         let authority = config.kind.authority()?;
         let name = match config.kind.addressing() {
-            Addressing::Unstated => Name::new(&authority),
-            Addressing::Replicas => Name::existing(&authority),
+            Addressing::Unstated | Addressing::Replicas => Name::existing(&authority),
             Addressing::OneServer | Addressing::Replica(_) => return None,
         };
         Some(Self {
@@ -47,6 +46,10 @@ impl Host {
 impl Pulled {
     pub(super) fn has_replicas(&self) -> bool {
         self.config.kind.addressing() == Addressing::Replicas
+            || self
+                .host
+                .as_ref()
+                .is_some_and(|host| !host.replicas.lock().is_empty())
     }
 
     /// The replicas, or this input itself if it has none.
@@ -57,19 +60,9 @@ impl Pulled {
         }
     }
 
-    /// The host and its number of addresses, if it has several and the configuration does not say what they are.
-    pub(crate) fn unexplained_addresses(&self) -> Option<(&str, usize)> {
-        let name = &self.host.as_ref().filter(|_| !self.has_replicas())?.name;
-        let count = of_one_family(name.addresses()).len();
-        (count > 1).then_some((name.as_str(), count))
-    }
-
-    /// Resolves the host again. Only an input with replicas waits for the result.
+    /// Resolves the host again.
     pub(crate) async fn follow_dns(&self, deadlines: Deadlines) {
         let Some(host) = &self.host else { return };
-        if !self.has_replicas() {
-            return host.name.refresh();
-        }
         let found = self.find_replicas(host, deadlines).await;
         self.state().absence = found
             .as_ref()
@@ -81,6 +74,15 @@ impl Pulled {
     async fn find_replicas(&self, host: &Host, deadlines: Deadlines) -> anyhow::Result<Replicas> {
         let name = host.name.as_str();
         let resolved = host.name.resolve(deadlines.discovery_wait()).await;
+        let is_scaled = |addresses: &Vec<SocketAddr>| {
+            addresses.iter().all(|address| is_private(address.ip()))
+                && of_one_family(addresses.clone()).len() > 1
+        };
+        if self.config.kind.addressing() == Addressing::Unstated
+            && !resolved.as_ref().is_ok_and(is_scaled)
+        {
+            return Ok(Replicas::new());
+        }
         let addresses =
             of_one_family(resolved.with_context(|| format!("found no replica of {name}"))?);
         ensure!(
@@ -115,4 +117,21 @@ fn of_one_family(addresses: Vec<SocketAddr>) -> BTreeSet<SocketAddr> {
         .into_iter()
         .filter(|address| address.is_ipv4() == has_ipv4)
         .collect()
+}
+
+/// Whether a container can have this address. Several public addresses belong to a load balancer.
+fn is_private(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(address) => {
+            // Some clusters take their pods' addresses from the shared range, or from the reserved ones.
+            let is_special = matches!(
+                address.octets(),
+                [100, 64..=127, ..] | [198, 18..=19, ..] | [240..=255, ..]
+            );
+            address.is_private() || address.is_loopback() || address.is_link_local() || is_special
+        }
+        IpAddr::V6(address) => {
+            address.is_unique_local() || address.is_loopback() || address.is_unicast_link_local()
+        }
+    }
 }

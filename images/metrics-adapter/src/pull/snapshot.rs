@@ -12,7 +12,7 @@ use exposition::{Family, Kind};
 use crate::memory::{Evicted, Slot};
 use crate::scrape_failure::Failure;
 
-/// The metrics of one input for one request. They may be stale, or empty after an error.
+/// The metrics of one input for one request. After an error they are empty, or old with `--stale-max`.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     /// The name of the input.

@@ -1,6 +1,6 @@
 use std::borrow::Cow;
 
-use exposition::{Kind, Labels};
+use exposition::{Family, Kind, Labels};
 
 use super::snapshot::Conflicts;
 use super::*;

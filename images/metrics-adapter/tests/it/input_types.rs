@@ -213,21 +213,19 @@ fn several_addresses(app: &Application) {
         return;
     }
 
-    let page = app.adapter(&replicas, "max").metrics();
-    for number in REPLICAS {
-        let label = format!("replica=\"127.0.0.{number}\"");
-        assert_eq!(counters(&page, &label), [number.to_string()], "{page}");
-        assert_eq!(up(&page, &label), ["1"], "{page}");
+    for key in ["replicas: true", ""] {
+        let page = app
+            .adapter(&app.input("small", "app", key), "max")
+            .metrics();
+        for number in REPLICAS {
+            let label = format!("replica=\"127.0.0.{number}\"");
+            assert_eq!(counters(&page, &label), [number.to_string()], "{page}");
+            assert_eq!(up(&page, &label), ["1"], "{page}");
+        }
     }
 
     let balanced = app.adapter(&app.input("small", "app", "replicas: false"), "max");
-    let unstated = app.adapter(&app.input("small", "app", ""), "max");
-    until("the addresses are reported", || {
-        balanced.metrics();
-        unstated.metrics();
-        findings(&unstated).contains("only one of the 2 addresses of app:9010")
-    });
-    assert!(!findings(&balanced).contains("addresses of"));
+    assert!(!balanced.metrics().contains("replica="));
 }
 
 fn above_the_memory_limit(app: &Application) {

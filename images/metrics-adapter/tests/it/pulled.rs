@@ -210,7 +210,7 @@ fn a_pulled_metric_with_the_name_of_a_pushed_one_is_left_out_and_logged() {
 }
 
 #[test]
-fn concurrent_requests_share_a_scrape_and_get_the_last_result_on_timeout() {
+fn concurrent_requests_share_a_scrape_and_get_no_old_values_on_timeout() {
     let server = Server::start(|_| (200, r#"{"a": 1}"#.to_owned()));
     let dir = tempfile::tempdir().unwrap();
     let text = format!(
@@ -226,13 +226,15 @@ fn concurrent_requests_share_a_scrape_and_get_the_last_result_on_timeout() {
     let scrape = move || get(page, "/metrics", &[(TIMEOUT, "0.3")]).text();
     let waiting: Vec<_> = (0..3).map(|_| std::thread::spawn(scrape)).collect();
     for thread in waiting {
+        let page = thread.join().unwrap();
         assert!(
-            thread.join().unwrap().contains("a 1"),
-            "an older result is better than none"
+            !page.contains("a 1") && page.contains("up{input=\"slow\"} 0"),
+            "{page}"
         );
     }
     assert_eq!(server.requests(), 2, "three who wait share one request");
-    assert_eq!(count(&adapter, "metrics_adapter_input_stale_total"), 3.0);
+    assert_eq!(count(&adapter, "metrics_adapter_input_stale_total"), 0.0);
+    assert_eq!(count(&adapter, "metrics_adapter_input_up"), 0.0);
     assert_eq!(count(&adapter, "metrics_adapter_input_timeouts_total"), 3.0);
     assert_eq!(count(&adapter, "metrics_adapter_input_shared_total"), 2.0);
 
@@ -242,6 +244,66 @@ fn concurrent_requests_share_a_scrape_and_get_the_last_result_on_timeout() {
         server.requests() > 2
     });
     assert_eq!(count(&adapter, "metrics_adapter_input_failures_total"), 0.0);
+}
+
+#[test]
+fn a_late_result_is_new_once_and_then_only_stale() {
+    for (setting, repeats) in [("", false), ("stale-max: 5m\n", true)] {
+        let server = Server::start(|_| (200, r#"{"a": 1}"#.to_owned()));
+        let dir = tempfile::tempdir().unwrap();
+        let text = format!(
+            "{setting}inputs: [{{type: json, url: 'http://{}/', name: slow}}]",
+            server.address
+        );
+        let adapter = own(dir.path(), &text);
+        let scrape = || {
+            let page = get(adapter.page, "/metrics", &[(TIMEOUT, "0.3")]).text();
+            (
+                page.contains("\na 1"),
+                page.contains("up{input=\"slow\"} 1"),
+            )
+        };
+
+        server.set_open(false);
+        assert_eq!(scrape(), (false, false));
+        server.set_open(true);
+        until("the result arrives", || {
+            count(&adapter, "metrics_adapter_input_up") == 1.0
+        });
+        server.set_open(false);
+        assert_eq!(scrape(), (true, true));
+        assert_eq!(scrape(), (repeats, false));
+    }
+}
+
+#[test]
+fn an_input_with_too_many_series_is_down() {
+    let server = Server::start(|request| match request.path.as_str() {
+        "/json" => (200, r#"{"own_a": 1, "own_b": 2, "own_c": 3}"#.to_owned()),
+        _ => (200, "own_x 1\nown_y 2\nown_z 3\n".to_owned()),
+    });
+    let dir = tempfile::tempdir().unwrap();
+    for (kind, limit, up) in [
+        ("json", 2, 0),
+        ("json", 3, 1),
+        ("prometheus", 2, 0),
+        ("prometheus", 3, 1),
+    ] {
+        let input = format!(
+            "{{type: {kind}, url: 'http://{}/{kind}', name: app}}",
+            server.address
+        );
+        let page = own(
+            dir.path(),
+            &format!("pulled-series-max: {limit}\ninputs: [{input}]"),
+        )
+        .metrics();
+        assert!(
+            page.contains(&format!("up{{input=\"app\"}} {up}")),
+            "{page}"
+        );
+        assert_eq!(page.matches("\nown_").count(), 3 * up, "{page}");
+    }
 }
 
 #[test]
@@ -302,7 +364,7 @@ fn a_reload_keeps_the_inputs_that_are_the_same() {
     let mapping = "mappings:\n- match: x\n  name: before\n";
     std::fs::write(&map, mapping).unwrap();
     let text = format!(
-        "inputs:\n- type: statsd\n  udp: 127.0.0.1:0\n\
+        "stale-max: 5m\ninputs:\n- type: statsd\n  udp: 127.0.0.1:0\n\
          - type: json\n  name: kept\n  url: http://{}/\n\
          - type: json\n  name: other\n  url: http://{}/\n  mapping: map.yml\n  start-delay: 500ms\n",
         kept.address, other.address

@@ -325,7 +325,7 @@ spec:
 {{- end }}
 
 {{- define "container-patterns.keys.metrics-adapter" }}
-admin-addr admin-socket admin-token-file await-scrape body-bytes-max connections-max exit-on-network-loss family-series-max grace inputs jvm-metrics label-bytes-max lifecycle limits listen log log-format metrics-path modules naming operate-token-file otlp-listen overflow pod-expect pod-metrics pre-drain probe-addr prometheus pulled-series-max read-token-file replicate replicate-api replicate-max replicate-secret-file save-dir scrape-margin scrape-timeout scrape-timeout-max series-bytes-max series-max stale-max statsd-listen target-scrapes-max target-sessions-max targets watch-interval web
+admin-addr admin-socket admin-token-file await-scrape body-bytes-max connections-max exit-on-network-loss family-series-max grace inputs jvm-metrics label-bytes-max lifecycle limits listen log log-format metrics-path modules naming operate-token-file otlp-listen overflow pod-expect pod-metrics pre-drain probe-addr prometheus pulled-series-max read-token-file replicas replicate replicate-api replicate-max replicate-secret-file save-dir scrape-margin scrape-timeout scrape-timeout-max series-bytes-max series-max stale-max statsd-listen target-scrapes-max target-sessions-max targets watch-interval web
 {{- end }}
 
 {{- define "container-patterns.components.leader-elector-raft" }}

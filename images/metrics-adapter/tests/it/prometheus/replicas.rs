@@ -25,7 +25,7 @@ for number in (2, 3, 4):
 threading.Event().wait()
 "#;
 
-fn start(hosts: &Path, name: &str, key: &str) -> Adapter {
+fn start(hosts: &Path, name: &str, key: &str, flags: &[&str]) -> Adapter {
     let file = hosts.with_file_name(name);
     let config = format!(
         "inputs:\n- {{type: prometheus, name: shop, url: 'http://app:8000/metrics', {key}}}\n\
@@ -33,7 +33,7 @@ fn start(hosts: &Path, name: &str, key: &str) -> Adapter {
     );
     fs::write(&file, config).unwrap();
     let mut adapter = command(&["--listen=127.0.0.1:0", "--config"]);
-    adapter.arg(file).env("RESOLV_MULTI", "on");
+    adapter.arg(file).args(flags).env("RESOLV_MULTI", "on");
     let script = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
     Adapter::start(child::through(
         &[
@@ -59,9 +59,15 @@ fn replicas_come_and_go_with_dns() {
     let dir = tempfile::tempdir().unwrap();
     let hosts = dir.path().join("hosts");
     fs::write(&hosts, "::1 app\n127.0.0.2 app\n127.0.0.3 app\n").unwrap();
-    let scaled = start(&hosts, "scaled.yml", "replicas: true");
-    let balanced = start(&hosts, "balanced.yml", "replicas: false");
-    let unstated = start(&hosts, "unstated.yml", "");
+    let scaled = start(&hosts, "scaled.yml", "", &[]);
+    let stated = start(
+        &hosts,
+        "stated.yml",
+        "replicas: true",
+        &["--replicas=false"],
+    );
+    let balanced = start(&hosts, "balanced.yml", "replicas: false", &[]);
+    let flagged = start(&hosts, "flagged.yml", "", &["--replicas=false"]);
 
     let shows = |running: &[u8], listed: usize| {
         let page = scaled.metrics();
@@ -76,16 +82,13 @@ fn replicas_come_and_go_with_dns() {
             && page.matches("up{input=\"shop\"").count() == listed
     };
     until("both replicas are read", || shows(&[2, 3], 2));
-    for adapter in [&balanced, &unstated] {
+    for adapter in [&balanced, &flagged] {
         assert!(
             adapter
                 .metrics()
                 .contains("orders{input=\"shop\",replica=\"own\"} ")
         );
     }
-    until("the name is reported", || {
-        findings(&unstated).contains("one of the 2 addresses of app:8000")
-    });
     assert_eq!(findings(&balanced), "[]");
 
     fs::write(&hosts, "127.0.0.3 app\n127.0.0.4 app\n127.0.0.5 app\n").unwrap();
@@ -97,11 +100,18 @@ fn replicas_come_and_go_with_dns() {
     );
     assert!(findings(&scaled).contains("shop at 127.0.0.5: down"));
 
-    fs::write(&hosts, "::1 app\n127.0.0.4 app\n").unwrap();
-    until("one process with two addresses is no finding", || {
-        unstated.metrics();
-        shows(&[4], 1)
-            && !findings(&unstated).contains("addresses of")
-            && !findings(&scaled).contains("down")
-    });
+    // The network has no route to the public address.
+    for addresses in [
+        "::1 app\n127.0.0.4 app\n",
+        "127.0.0.4 app\n127.0.0.3 app\n203.0.113.1 app\n",
+    ] {
+        fs::write(&hosts, addresses).unwrap();
+        until("the name is one server", || {
+            scaled.metrics().contains("up{input=\"shop\"} 1")
+                && stated.metrics().contains("replica=\"127.0.0.4\"} 4")
+                && !findings(&scaled).contains("down")
+        });
+        fs::write(&hosts, "127.0.0.2 app\n127.0.0.3 app\n").unwrap();
+        until("the replicas are back", || shows(&[2, 3], 2));
+    }
 }
