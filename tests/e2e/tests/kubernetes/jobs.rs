@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use e2e::kubernetes::{self, Namespace, TOOLS_IMAGE, until};
-use testing::{free_port, python, seaweed};
+use e2e::kubernetes::{self, TOOLS_IMAGE, until};
+use testing::{child, free_port, python, seaweed};
 
 use crate::cron_job::{COUNT, RESTRICTED};
 use crate::prometheus::{self, Prometheus};
@@ -75,7 +75,7 @@ fn ten_jobs_deliver_their_metrics_and_logs_and_one_outlasts_an_outage() -> Resul
         })?;
         prometheus.wait_for_failed_rows(&(7 * JOBS).to_string())?;
         let expected = String::from_iter((0..JOBS).map(|number| format!("report {number}\n")));
-        let saved = saved_lines(namespace, store_port)?;
+        let saved = saved_lines(store_port)?;
         ensure!(saved == expected, "the store has {saved}");
         Ok(())
     })
@@ -124,10 +124,12 @@ fn relay(from: u16, to: u16) -> io::Result<()> {
 }
 
 /// The sorted lines of all logs in the bucket.
-fn saved_lines(namespace: &Namespace, port: u16) -> Result<String> {
-    namespace.run_script(&format!(
+fn saved_lines(port: u16) -> Result<String> {
+    let script = format!(
         r#"get() {{ curl -sf --aws-sigv4 aws:amz:us-east-1:s3 -u any:any -H x-amz-content-sha256:UNSIGNED-PAYLOAD \
             "http://127.0.0.1:{port}/bucket$1"; }}
         for key in $(get | grep -o '<Key>[^<]*\.zst' | cut -c6-); do get "/$key" | zstd -d; done | sort"#
-    ))
+    );
+    let output = python::checked(&mut child::command("sh", &["-c", &script]))?;
+    Ok(String::from_utf8(output.stdout)?)
 }

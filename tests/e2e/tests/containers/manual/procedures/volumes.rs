@@ -62,5 +62,5 @@ fn a_queue_keeps_its_items_when_it_moves_to_a_named_volume() -> Result<()> {
     reader.save("compose.yml", &with_volume("state:/workqueue"))?;
     reader.run(&reader.commands_with("docs/operate/upgrade.md", "--volumes-from")?)?;
     reader.run("docker compose down; docker compose up -d --wait")?;
-    reader.wait_for(&format!("{QUEUE} items"), "...pipeline.yml...")
+    reader.wait_for(&format!("{QUEUE} status"), "pack: ... ready=1 ...")
 }
