@@ -50,9 +50,10 @@ fn commands_for_one_sidecar() {
 fn commands_that_start_the_binary() {
     for mut page in pages().into_iter().filter(|page| starts_binary(page)) {
         use_free_ports(&mut page);
-        // The processes that a page starts must end with the test, also when a command has failed.
+        // The processes that a page starts must end with the test, also when a command has failed. After
+        // SIGTERM, a sidecar would wait for the end of its lease.
         let end_processes =
-            "trap 'kill $MEMBER_0 $MEMBER_1 $MEMBER_2 $SIDECAR 2>/dev/null || true' EXIT\n";
+            "trap 'kill -9 $MEMBER_0 $MEMBER_1 $MEMBER_2 $SIDECAR 2>/dev/null || true' EXIT\n";
         page[0].commands.insert_str(0, end_processes);
 
         let directory = tempfile::tempdir().unwrap();
