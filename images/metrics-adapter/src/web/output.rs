@@ -81,9 +81,9 @@ impl Output {
             .take_in(page)
             .await
             .filter(|it| it.len() >= PART_BYTES)?;
-        let part = bytes.clone();
-        bytes.clear();
-        Some(part)
+        // The capacity of a page's text is chosen so that its memory returns to the system.
+        let next = Vec::with_capacity(bytes.capacity());
+        Some(std::mem::replace(bytes, next))
     }
 
     /// A small body gets the format of gzip too, because the header says so, but is not compressed.

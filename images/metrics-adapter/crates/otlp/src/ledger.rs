@@ -61,7 +61,7 @@ pub(crate) struct Ledger {
     streams: HashMap<Key, Stream>,
     /// The requests with deltas, by the hash of their content and their address.
     requests: HashMap<Key, Seen<()>>,
-    /// The memory that streams have on the heap.
+    /// The memory that streams have on the heap. Each sweep corrects it for buckets that have changed.
     stream_bytes: usize,
     ttl: Duration,
     bytes_max: usize,
@@ -123,7 +123,6 @@ impl Ledger {
         report: &mut Report,
     ) -> Result<(), Reason> {
         let key = series.and(run.identity.resource).at(period.start);
-        let has_room = self.has_room();
         let next = Count {
             time: period.end,
             amount,
@@ -134,12 +133,11 @@ impl Ledger {
                 stream.run = run.id;
                 self.runs.note_stream(run.id, period.start);
             }
-            let bytes_before = stream.heap_bytes();
-            stream.advance(next, self.ttl, total?);
-            self.stream_bytes = self.stream_bytes + stream.heap_bytes() - bytes_before;
+            let may_grow = self.stream_bytes < self.bytes_max;
+            self.stream_bytes += stream.advance(next, self.ttl, may_grow, total?);
             return Ok(());
         }
-        if !has_room {
+        if !self.has_room() {
             return Err(Reason::Limit);
         }
 
@@ -149,24 +147,25 @@ impl Ledger {
         let was_missing = period.end > run.record.first_export + EXPORT_TIME_MAX;
         let is_new = has_start && (is_known || was_missing);
         // Without start times, only a fall shows a restart.
-        let mut stream = Stream::new(run.id, is_new || !has_start);
+        let is_whole = is_new || !has_start;
+        let inherited = self
+            .inherited
+            .baseline(run.identity, series, period.start)
+            .filter(|_| !has_ended);
+        let first = inherited.clone().unwrap_or_else(|| next.clone());
+        let mut stream = Stream::new(run.id, is_whole, first);
 
         let mut result = Ok(());
-        if !has_ended
-            && let Some(baseline) = self.inherited.baseline(run.identity, series, period.start)
-        {
-            stream.begin_at(baseline);
-            result = total.map(|total| stream.advance(next, self.ttl, total));
+        if inherited.is_some() {
+            result = total.map(|total| _ = stream.advance(next, self.ttl, true, total));
         } else if !is_new {
             report.baselines += 1;
             report.expired_baselines += u64::from(has_ended);
-            stream.begin_at(next);
             result = total.map(drop);
         } else if period.start == period.end {
-            stream.withhold(next, &total?);
+            stream.withhold(&total?);
         } else {
             total?.add(&next.amount);
-            stream.begin_at(next);
         }
         self.runs.note_stream(run.id, period.start);
         self.insert(key, stream);
@@ -187,9 +186,6 @@ impl Ledger {
         self.horizon = self.horizon.min(now.wall);
 
         let gone = self.runs.sweep(self.ttl, now);
-        if gone.is_empty() {
-            return false;
-        }
         self.ended.add(&gone, self.bytes_max / 4);
 
         let mut has_counted = false;
@@ -197,10 +193,10 @@ impl Ledger {
             .streams
             .extract_if(|_, it| self.runs.seen(it.run).is_none())
         {
-            self.stream_bytes -= stream.heap_bytes();
             has_counted |= stream.end(registry, now);
         }
         self.streams.shrink_to(2 * self.streams.len());
+        self.stream_bytes = self.streams.values().map(Stream::heap_bytes).sum();
         has_counted
     }
 }

@@ -296,6 +296,7 @@ impl Receiver {
         let report = &mut arrival.report;
         while points.peek().is_some() {
             let mut registry = lock();
+            self.cache.trim(&registry);
             for point in points.by_ref().take(SLICE_POINTS) {
                 if let Err(reason) = self.receive_point(&context, point, &mut registry, report) {
                     report.reject(reason, name, 1);

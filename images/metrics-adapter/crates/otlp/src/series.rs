@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use hashbrown::HashMap;
+use hashbrown::hash_map::Entry::Occupied;
 use statsd::registry::{
     HistogramOptions, MonotonicSecs, RETENTION, Refused, Registry, SeriesId, SeriesName, Shape,
     Spec, SummaryOptions,
@@ -91,16 +92,21 @@ impl Cache {
         shape: Shape<'_>,
         now: MonotonicSecs,
     ) -> Result<&mut Entry, Reason> {
-        if !self.0.get(&key).is_some_and(|it| registry.is_live(it.id)) {
-            let id = intern(registry, family, labels::read(attributes, "")?, shape, now)?;
-            // Any number of keys can lead to an overflow series.
-            let series: u64 = registry.counters().series.iter().sum();
-            if self.0.len() as u64 > 2 * series + SPARE_ENTRIES {
-                self.0.clear();
+        match self.0.entry(key) {
+            Occupied(known) if registry.is_live(known.get().id) => Ok(known.into_mut()),
+            other => {
+                let id = intern(registry, family, labels::read(attributes, "")?, shape, now)?;
+                Ok(other.insert(Entry::new(id)).into_mut())
             }
-            self.0.insert(key, Entry::new(id));
         }
-        self.0.get_mut(&key).ok_or(Reason::Limit)
+    }
+
+    /// Bounds the memory, because any number of keys can lead to an overflow series.
+    pub(crate) fn trim(&mut self, registry: &Registry) {
+        let series: u64 = registry.counters().series.iter().sum();
+        if self.0.len() as u64 > 2 * series + SPARE_ENTRIES {
+            self.0.clear();
+        }
     }
 
     /// Removes the series of this key from the registry, unless it is `successor`.

@@ -3,6 +3,7 @@
 //! A fall is a reset, or a point of another process that has the same resource and start time. Either way it starts a
 //! further *count*, and each point continues the highest count that it does not fall below.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -19,7 +20,9 @@ const COUNTS_MAX: usize = 64;
 pub(super) struct Stream {
     /// The stream lives as long as this run, because an SDK may leave it out for hours.
     pub(super) run: RunId,
-    counts: Vec<Count>,
+    /// Most streams have only this count.
+    first: Count,
+    further: Vec<Count>,
     /// Whether the first point of a further count has no past that may have been counted.
     is_whole: bool,
     withheld: Option<Box<(SeriesName, Amount)>>,
@@ -32,51 +35,57 @@ pub(super) struct Count {
     pub(super) amount: Amount,
 }
 
+impl Count {
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.amount.heap_bytes()
+    }
+}
+
 impl Stream {
-    pub(super) fn new(run: RunId, is_whole: bool) -> Self {
+    pub(super) fn new(run: RunId, is_whole: bool, first: Count) -> Self {
         Self {
             run,
-            counts: Vec::with_capacity(1),
+            first,
+            further: Vec::new(),
             is_whole,
             withheld: None,
         }
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        let bytes = |count: &Count| size_of::<Count>() + count.amount.heap_bytes();
         let withheld = self
             .withheld
             .iter()
             .map(|it| it.0.bytes() + it.1.heap_bytes());
-        self.counts.iter().map(bytes).chain(withheld).sum()
+        let further = self.further.iter().map(Count::bytes);
+        self.first.amount.heap_bytes() + further.chain(withheld).sum::<usize>()
     }
 
-    pub(super) fn begin_at(&mut self, first: Count) {
-        if self.counts.len() == COUNTS_MAX {
-            self.counts.sort_by_key(|count| count.time);
-            self.counts.remove(0);
-        }
-        self.counts.push(first);
+    pub(super) fn withhold(&mut self, total: &Total<'_>) {
+        self.withheld = Some(Box::new((total.name(), self.first.amount.clone())));
     }
 
-    pub(super) fn withhold(&mut self, first: Count, total: &Total<'_>) {
-        self.withheld = Some(Box::new((total.name(), first.amount.clone())));
-        self.begin_at(first);
-    }
-
-    pub(super) fn advance(&mut self, next: Count, ttl: Duration, mut total: Total<'_>) {
+    /// Returns the memory that a further count takes. Without room, it replaces the one that was silent longest.
+    pub(super) fn advance(
+        &mut self,
+        next: Count,
+        ttl: Duration,
+        may_grow: bool,
+        mut total: Total<'_>,
+    ) -> usize {
         let covers = |count: &Count| {
             *count == next || count.time > next.time && count.amount.since(&next.amount).is_some()
         };
-        if self.counts.iter().any(covers) {
-            return;
+        if covers(&self.first) || self.further.iter().any(covers) {
+            return 0;
         }
-        if self.counts.iter().all(|count| count.time < next.time) {
+        if self.first.time < next.time {
             self.withheld = None;
         }
 
         // A count that has been silent for long has ended with a reset, unless no other one fits.
-        let candidates = self.counts.iter_mut().filter_map(|count| {
+        let counts = std::iter::once(&mut self.first).chain(&mut self.further);
+        let candidates = counts.filter_map(|count| {
             let increase = next.amount.since(&count.amount)?;
             Some((count.time + ttl < next.time, increase, count))
         });
@@ -84,18 +93,22 @@ impl Stream {
             let by_increase = one.1.size().total_cmp(&other.1.size());
             one.0.cmp(&other.0).then(by_increase)
         });
-        match best {
-            Some((_, increase, count)) => {
-                total.add(&increase);
-                *count = next;
-            }
-            None => {
-                if self.is_whole && self.withheld.is_none() {
-                    total.add(&next.amount);
-                }
-                self.begin_at(next);
-            }
+        if let Some((_, increase, count)) = best {
+            total.add(&increase);
+            *count = next;
+            return 0;
         }
+
+        if self.is_whole && self.withheld.is_none() {
+            total.add(&next.amount);
+        }
+        if !may_grow || self.further.len() >= COUNTS_MAX {
+            self.further.sort_by_key(|count| Reverse(count.time));
+            self.further.pop();
+        }
+        let bytes = next.bytes();
+        self.further.push(next);
+        bytes
     }
 
     /// Counts a withheld point. Returns whether there was one.
