@@ -40,7 +40,7 @@ pub struct MissingVolume(PathBuf);
 /// Makes sure that a read-only container has a volume for a data directory, which need not exist yet.
 ///
 /// # Errors
-/// It has none. The error names the directory that the image has prepared for one.
+/// The directory is on no volume. The error names the directory that the image has prepared for one.
 pub fn ensure_mounted(dir: &Path) -> Result<(), MissingVolume> {
     let dir = std::path::absolute(dir).unwrap_or_default();
     let Some(existing) = dir.ancestors().find_map(|dir| dir.canonicalize().ok()) else {

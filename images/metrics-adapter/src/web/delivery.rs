@@ -25,7 +25,7 @@ pub(super) struct Delivery<'a> {
     connection: Option<Slot>,
     /// A slow client loses these, so that it delays no other request.
     pub(super) rights: Option<(Option<SemaphorePermit<'a>>, Option<Turn<'static>>)>,
-    /// Its response then counts as unsent, which limits the number of such clients.
+    /// A slow client's response counts as unsent, which limits the number of such clients.
     unsent: Option<Bytes>,
 }
 

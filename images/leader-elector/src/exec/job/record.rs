@@ -1,4 +1,4 @@
-//! What a job with `--lock` leaves for the next leader: the result of its last run, and its next due time.
+//! The record that a job with `--lock` leaves for the next leader: the result of its last run, and its next due time.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -23,7 +23,7 @@ const FILE_BYTES_MAX: u64 = 64 * 1024;
 const FLAGS: OFlags = OFlags::NOFOLLOW
     .union(OFlags::NONBLOCK)
     .union(OFlags::CLOEXEC);
-/// The next deployment may have another user. Whoever can open the directory can block the job anyway.
+/// The next deployment may have another user. Any user who can open the directory can block the job anyway.
 const MODE: Mode = Mode::from_raw_mode(0o666);
 
 pub(super) struct RecordFile {

@@ -13,7 +13,7 @@ use crate::support::adapter::{Adapter, get};
 const SERVICES: usize = 400;
 const BOUNDS: u32 = 99;
 
-/// Its page has 40 MB of text.
+/// An adapter whose page has 40 MB of text.
 fn filled() -> Adapter {
     let adapter = start(&[]);
     let point = HistogramPoint {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::clock::{MS, SECOND};
 use super::{Event, World};
 
-/// What sidecars do with their leases when they stop, drain or pause.
+/// Simulates the release of leases by sidecars that stop, drain or pause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stops {
     /// The operator leaves all sidecars alone.
