@@ -4,6 +4,7 @@
 //! Their registry is locked for one slice of a response at a time, so that incoming lines are not delayed.
 
 mod delivery;
+mod encoding;
 mod gather;
 mod omitted;
 mod output;
@@ -11,6 +12,7 @@ mod probe;
 mod render;
 mod response;
 mod route;
+mod scrape;
 
 use std::sync::Arc;
 use std::time::Duration;

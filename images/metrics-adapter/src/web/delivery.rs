@@ -1,22 +1,13 @@
 //! Sends the page of `/metrics` while it is written.
 
-use std::sync::Arc;
-
-use axum::body::{Body, Bytes};
-use axum::http::request::Parts as Request;
-use axum::http::{Method, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::body::Bytes;
 use management::Slot;
 use tokio::sync::SemaphorePermit;
-use tokio::task::JoinSet;
 
-use super::output::{Gone, Part, PartSender, Parts};
-use super::render::{self, Encoding};
-use super::response::{query, response, with_headers};
+use super::output::{Gone, Part, PartSender};
 use crate::ingest::Revision;
 use crate::memory::Turn;
-use crate::pull::Deadlines;
-use crate::state::{AppState, Live};
+use crate::state::AppState;
 
 /// The way from a page that is being written to its client.
 pub(super) struct Delivery<'a> {
@@ -29,62 +20,34 @@ pub(super) struct Delivery<'a> {
     unsent: Option<Bytes>,
 }
 
-pub(super) async fn respond(
-    app: &Arc<AppState>,
-    live: Arc<Live>,
-    request: &Request,
-    deadlines: Deadlines,
-) -> Response {
-    let encoding = Encoding::of(&request.headers);
-    let names: Vec<_> = query(request)
-        .into_iter()
-        .filter(|(key, _)| key == "name[]")
-        .map(|(_, name)| name)
-        .collect();
-    let shows_all = request.method == Method::GET && names.is_empty();
-    let connection = request.extensions.get::<Slot>().cloned();
+/// A response to `/metrics`.
+pub(super) struct Rendered {
+    /// The part of the body that has not been sent.
+    pub(super) rest: Vec<u8>,
+    /// The number of pushed lines that had arrived before their series were written.
+    pub(super) pushed_lines: u64,
+    /// The newest revision of those series that the body may have.
+    pub(super) revision: Revision,
+}
 
-    let (sender, mut receiver) = PartSender::new();
-    let shared = Arc::clone(app);
-    let mut task = JoinSet::new();
-    task.spawn(async move {
-        let mut delivery = Delivery {
-            app: &shared,
+impl<'a> Delivery<'a> {
+    pub(super) fn new(app: &'a AppState, sender: PartSender, connection: Option<Slot>) -> Self {
+        Self {
+            app,
             sender,
             connection,
             rights: None,
             unsent: None,
-        };
-        let rendered =
-            render::render(&shared, &live, deadlines, encoding, names, &mut delivery).await;
-        if let Ok(rendered) = rendered {
-            // The client may have gone.
-            let _ = delivery.finish(rendered, shows_all).await;
         }
-    });
-
-    match receiver.recv().await {
-        Some(part) if part.is_last => response(app, request, part.bytes, encoding),
-        Some(part) => {
-            let parts = Parts {
-                first: Some(part),
-                receiver: Some(receiver),
-                _task: task,
-            };
-            with_headers(Body::new(parts), encoding)
-        }
-        None => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
-}
 
-impl Delivery<'_> {
     /// Sends a part that is not the last.
     pub(super) async fn send(&mut self, bytes: Vec<u8>) -> Result<(), Gone> {
         self.before_showing(None).await;
         self.pass_on(bytes, false).await
     }
 
-    async fn finish(mut self, rendered: render::Rendered, shows_all: bool) -> Result<(), Gone> {
+    pub(super) async fn finish(mut self, rendered: Rendered, shows_all: bool) -> Result<(), Gone> {
         self.rights = None;
         self.before_showing(Some(rendered.revision)).await;
         if let Some(ingest) = self.app.ingest.as_ref().filter(|_| shows_all) {

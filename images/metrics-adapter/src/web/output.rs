@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::render::Encoding;
+use super::encoding::Encoding;
 
 /// Bytes that are compressed before other tasks have a turn, which takes about a millisecond.
 const SLICE_BYTES: usize = 64 * 1024;

@@ -5,9 +5,10 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use exposition::{Family, Kind, Labels, Page};
 
+use super::encoding::Encoding;
 use super::omitted::Omitted;
 use super::output::Output;
-use super::render::{self, Encoding};
+use super::render;
 use super::{gather, response};
 use crate::pull::{Deadlines, ProbeError};
 use crate::state::{AppState, Counters, Live};

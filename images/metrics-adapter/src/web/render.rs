@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use axum::http::{HeaderMap, HeaderValue, header};
-use exposition::{Family, Format, Kind, Page};
+use exposition::{Family, Kind, Page};
 use statsd::registry::Cursor;
 
-use super::delivery::Delivery;
+use super::delivery::{Delivery, Rendered};
+use super::encoding::Encoding;
 use super::gather;
 use super::omitted::Omitted;
 use super::output::{Gone, Output};
@@ -27,75 +27,6 @@ use crate::state::{AppState, Counters, Live};
 const SLICE_SERIES: usize = 512;
 /// Maximum number of names of metrics in the log for which series were left out.
 const LOGGED_NAMES_MAX: usize = 64;
-
-/// Format and compression of a response.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Encoding {
-    pub(super) format: Format,
-    pub(super) gzip: bool,
-    /// Whether the client reads quoted UTF-8 names.
-    reads_quotes: bool,
-    /// Whether the client is Prometheus 3, or negotiates the escaping of names as that version does.
-    is_prometheus_3: bool,
-}
-
-/// A response to `/metrics`.
-pub(super) struct Rendered {
-    /// The part of the body that has not been sent.
-    pub(super) rest: Vec<u8>,
-    /// The number of pushed lines that had arrived before their series were written.
-    pub(super) pushed_lines: u64,
-    /// The newest revision of those series that the body may have.
-    pub(super) revision: Revision,
-}
-
-// === impl Encoding ===
-
-impl Encoding {
-    pub(super) fn of(headers: &HeaderMap) -> Self {
-        let mut accept = String::new();
-        for value in headers.get_all(header::ACCEPT) {
-            if !accept.is_empty() {
-                accept.push(',');
-            }
-            accept.push_str(value.to_str().unwrap_or_default());
-        }
-        let agent = headers.get(header::USER_AGENT);
-        let gzip = takes_gzip(headers.get_all(header::ACCEPT_ENCODING).iter());
-        Self {
-            format: Format::negotiate(&accept),
-            reads_quotes: accept.contains("escaping=allow-utf-8"),
-            is_prometheus_3: accept.contains("escaping=")
-                || agent.is_some_and(|it| it.as_bytes().starts_with(b"Prometheus/3.")),
-            gzip,
-        }
-    }
-}
-
-/// Whether the values of `Accept-Encoding` allow gzip. A value for gzip counts more than one for `*`.
-fn takes_gzip<'a>(values: impl Iterator<Item = &'a HeaderValue>) -> bool {
-    let mut named = None;
-    let mut any = None;
-    for item in values
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(|it| it.split(','))
-    {
-        let (coding, parameters) = item.split_once(';').unwrap_or((item, ""));
-        let quality = parameters.trim().strip_prefix(['q', 'Q']).unwrap_or("=1");
-        let quality = quality
-            .trim_start()
-            .strip_prefix('=')
-            .unwrap_or_default()
-            .trim();
-        let taken = quality.parse::<f64>().is_ok_and(|quality| quality > 0.0);
-        match coding.trim() {
-            "*" => any = Some(taken),
-            coding if coding.eq_ignore_ascii_case("gzip") => named = Some(taken),
-            _ => {}
-        }
-    }
-    named.or(any).unwrap_or(false)
-}
 
 /// Writes the response. `names` has the metrics that the client requests, and is empty for all.
 pub(super) async fn render<'a>(

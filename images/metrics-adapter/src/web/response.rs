@@ -7,7 +7,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use management::Slot;
 
-use super::render;
+use super::encoding::Encoding;
 use crate::memory::BUDGET;
 use crate::state::{AppState, Counters};
 
@@ -21,7 +21,7 @@ pub(super) fn response(
     app: &AppState,
     request: &Parts,
     body: Vec<u8>,
-    encoding: render::Encoding,
+    encoding: Encoding,
 ) -> Response {
     let count = std::sync::atomic::Ordering::Relaxed;
     app.counters.bytes_out.fetch_add(body.len() as u64, count);
@@ -32,7 +32,7 @@ pub(super) fn response(
     with_headers(body, encoding)
 }
 
-pub(super) fn with_headers(body: Body, encoding: render::Encoding) -> Response {
+pub(super) fn with_headers(body: Body, encoding: Encoding) -> Response {
     let headers = [
         (header::CONTENT_TYPE, encoding.format.content_type()),
         (header::VARY, "Accept, Accept-Encoding"),

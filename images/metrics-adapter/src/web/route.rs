@@ -10,8 +10,9 @@ use axum::response::{IntoResponse, Response};
 
 use management::{Problem, refuse_browsers};
 
+use super::encoding::Encoding;
 use super::response::busy;
-use super::{delivery, probe, render};
+use super::{probe, scrape};
 use crate::auth::Verdict;
 use crate::config::{Mode, PullLimits};
 use crate::http_source::TIMEOUT_HEADER;
@@ -63,7 +64,7 @@ pub(super) async fn respond(app: &Arc<AppState>, request: &Parts) -> Response {
     match path {
         _ if path == live.web.metrics_path && reading => {
             let deadlines = deadlines(&app.limits, &request.headers);
-            delivery::respond(app, live, request, deadlines).await
+            scrape::respond(app, live, request, deadlines).await
         }
         "/-/healthy" | "/-/ready" if reading => health_text(path, app.mode).into_response(),
         "/-/reload" | "/-/quit" if live.web.lifecycle && changing => {
@@ -76,7 +77,7 @@ pub(super) async fn respond(app: &Arc<AppState>, request: &Parts) -> Response {
         "/-/reload" | "/-/quit" if live.web.lifecycle => method_not_allowed("PUT, POST"),
         "/probe" if live.probes.is_enabled() && reading => {
             let deadlines = deadlines(&app.limits, &request.headers);
-            let encoding = render::Encoding::of(&request.headers);
+            let encoding = Encoding::of(&request.headers);
             probe::respond(app, &live, request, deadlines, encoding).await
         }
         "/" if reading => landing(app, &live).into_response(),

@@ -26,7 +26,7 @@ use crate::amount::Amount;
 use crate::key::Key;
 use crate::point::Period;
 use crate::report::{Reason, Report};
-use crate::series::Total;
+use crate::total::Total;
 use ended::Ended;
 use inherited::Inherited;
 use instances::Instances;

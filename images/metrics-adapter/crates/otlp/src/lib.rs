@@ -4,7 +4,7 @@
 //! increments. Other metrics, and totals that the process only observes, have one series for each process.
 //!
 //! Start reading at [`Receiver::receive`]. `request` and `point` decode a request, `names`, `labels` and `origin` translate it
-//! for Prometheus, `ledger` turns points into increments, and `series` writes to the registry.
+//! for Prometheus, `ledger` turns points into increments, and `series` and `total` write to the registry.
 
 #![forbid(unsafe_code)]
 
@@ -19,6 +19,7 @@ mod receiver;
 mod report;
 mod request;
 mod series;
+mod total;
 mod wire;
 
 #[cfg(any(test, feature = "sample"))]

@@ -15,7 +15,8 @@ use crate::origin::{CommonLabels, Target, scope_labels};
 use crate::point::{self, Period, Point, Value};
 use crate::report::{Reason, Report};
 use crate::request::{self, Kind, Metric, Resource, Temporality};
-use crate::series::{self, Cache, Family, Keeper, Order, REPORTED_SUMMARY, Total};
+use crate::series::{self, Cache, Family, Keeper, Order, REPORTED_SUMMARY};
+use crate::total::Total;
 use crate::wire::Malformed;
 
 /// The number of points after which other users of the registry get a turn.

@@ -5,12 +5,12 @@ use std::time::Duration;
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry::Occupied;
 use statsd::registry::{
-    HistogramOptions, MonotonicSecs, RETENTION, Refused, Registry, SeriesId, SeriesName, Shape,
-    Spec, SummaryOptions,
+    HistogramOptions, MonotonicSecs, RETENTION, Refused, Registry, SeriesId, Shape, Spec,
+    SummaryOptions,
 };
 use timestamps::WallNs;
 
-use crate::amount::{Amount, Buckets};
+use crate::amount::Buckets;
 use crate::key::Key;
 use crate::labels::{self, Attribute};
 use crate::ledger::{Ledger, RunId};
@@ -69,13 +69,6 @@ pub(crate) enum Order {
     Late,
     /// The point is newer, but comes from an older run.
     Twin,
-}
-
-/// A counter or histogram in the registry.
-pub(crate) struct Total<'a> {
-    registry: &'a mut Registry,
-    id: SeriesId,
-    now: MonotonicSecs,
 }
 
 impl Cache {
@@ -216,32 +209,4 @@ pub(crate) fn histogram_options(buckets: &Buckets, bounds: Vec<f64>) -> Option<H
         native_bucket_factor,
         native_max_buckets: 0,
     })
-}
-
-impl<'a> Total<'a> {
-    pub(crate) fn new(registry: &'a mut Registry, id: SeriesId, now: MonotonicSecs) -> Self {
-        Self { registry, id, now }
-    }
-
-    pub(crate) fn name(&self) -> SeriesName {
-        self.registry.name_of(self.id)
-    }
-
-    pub(crate) fn set(&mut self, amount: &Amount) {
-        self.registry.clear(self.id);
-        self.add(amount);
-    }
-
-    pub(crate) fn add(&mut self, increase: &Amount) {
-        let Self { id, now, .. } = *self;
-        match &increase.buckets {
-            Buckets::None => _ = self.registry.add(id, increase.sum, now),
-            Buckets::Fixed(counts) => self.registry.add_counts(id, counts, increase.sum, now),
-            Buckets::Exponential(buckets) => {
-                let observations = buckets.observations();
-                self.registry
-                    .add_native(id, buckets.scale(), observations, increase.sum, now);
-            }
-        }
-    }
 }

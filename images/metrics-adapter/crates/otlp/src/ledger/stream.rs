@@ -12,7 +12,7 @@ use timestamps::WallNs;
 
 use super::{Now, RunId};
 use crate::amount::Amount;
-use crate::series::Total;
+use crate::total::Total;
 
 const COUNTS_MAX: usize = 64;
 
