@@ -269,6 +269,9 @@ impl Each {
         let mut event = Event::of_submission(&input, done, dead, outcome.cancelled);
         event.text =
             format!("the run for {input} has ended: {done} files done, {dead} dead-lettered");
+        if outcome.cancelled > 0 {
+            event.text.push_str(&format!(", {} cancelled", outcome.cancelled));
+        }
         let left = outcome.left;
         if left > 0 {
             event.text.push_str(&format!(", {left} not processed"));

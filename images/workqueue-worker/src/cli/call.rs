@@ -258,7 +258,7 @@ impl Submitter {
             dead: tally.items.dead,
             cancelled: tally.items.cancelled,
             left: tally.items.left,
-            lacks_reduce: tally.lacks_reduce,
+            lacks_results: tally.lacks_results(),
             awaited: Vec::new(),
             known,
         };

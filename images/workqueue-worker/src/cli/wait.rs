@@ -53,7 +53,18 @@ pub(super) struct Tally {
     /// Name of a submission to which more items may be added.
     open: Option<SubmissionName>,
     /// Whether an edit of the pipeline has cancelled a `reduce` of the first awaited submission.
-    pub(super) lacks_reduce: bool,
+    lacks_reduce: bool,
+    /// Whether unfinished items of the first awaited submission were cancelled.
+    is_aborted: bool,
+}
+
+// === impl Tally ===
+
+impl Tally {
+    /// Whether results are missing although no command has failed.
+    pub(super) fn lacks_results(&self) -> bool {
+        self.lacks_reduce || self.is_aborted
+    }
 }
 
 // === impl AwaitedItems ===
@@ -85,7 +96,7 @@ impl QueueCommand {
         };
         Ok(match self.wait_for(&awaited, args.timeout, None).await? {
             None => TIMED_OUT,
-            Some(tally) if tally.items.dead > 0 || tally.lacks_reduce => FINDING,
+            Some(tally) if tally.items.dead > 0 || tally.lacks_results() => FINDING,
             Some(_) => 0,
         })
     }
@@ -129,6 +140,12 @@ impl QueueCommand {
                     explain(
                         "a `reduce` was cancelled, because the pipeline was changed and it would have lacked inputs; \
                          submit the files again, as a new submission",
+                    );
+                }
+                if tally.is_aborted {
+                    explain(
+                        "unfinished work was cancelled, and so was each `join` or `reduce` that needs it; to get the \
+                         results, submit the files again with --wait",
                     );
                 }
                 self.print_tally(&tally)?;
@@ -256,7 +273,10 @@ impl QueueCommand {
             tally.items.cancelled += run.cancelled;
             tally.items.left += run.left;
             tally.unrouted += run.unrouted;
-            tally.lacks_reduce |= run.reduce_cancelled && awaited.submissions.first() == Some(name);
+            if awaited.submissions.first() == Some(name) {
+                tally.lacks_reduce = run.reduce_cancelled;
+                tally.is_aborted = run.aborted > 0;
+            }
             if run.open {
                 tally.open = Some(name.clone());
             }

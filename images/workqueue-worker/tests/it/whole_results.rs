@@ -50,6 +50,33 @@ fn a_stage_that_would_lack_the_first_pages_fails_until_its_remedy_is_followed() 
 }
 
 #[test]
+fn a_cancelled_page_holds_back_its_join_or_reduce_until_it_is_requeued() {
+    for kind in ["join", "reduce"] {
+        let keys = "needs: [ocr], publish: out, run: [sh, -c, 'cat {in_dir}/* > {out_dir}/all']";
+        let queue = Served::new(&format!("{PAGES}  all: {{kind: {kind}, {keys}}}"));
+        let _server = queue.start("run", "state", &[]);
+        queue.dir.write("in/book", "x");
+        let gate = format!("--meta=go={}", queue.dir.path("go").display());
+        queue.submit("in", &["--run=today", &gate]);
+        queue.until_count("done", 3);
+
+        assert!(queue.ask(&["cancel", "--run=today"]).status.success());
+        let output = queue.ask(&["wait", "today"]);
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert_says(&output, "unfinished work was cancelled");
+        assert!(queue.dir.files("out").is_empty());
+
+        queue.dir.write("go", "");
+        let mut items = queue.items();
+        items.retain(|_, item| item["state"] == "cancelled");
+        queue.ask(&["requeue", items.keys().next().unwrap()]);
+        assert!(queue.ask(&["wait", "today"]).status.success());
+        assert_eq!(queue.dir.files("out")["all"], "1\n2\n3\n");
+        assert!(queue.ask(&["fsck"]).status.success());
+    }
+}
+
+#[test]
 fn a_stage_reads_an_edited_output_but_not_that_of_another_input() {
     let queue = Served::new(
         "stages:

@@ -146,6 +146,10 @@ pub struct Item {
     /// Whether the item is an intermediate step of a `join` or `reduce` with `fan`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
+    /// Whether a user has cancelled the item, or its time has run out, while it was unfinished. The `join` and
+    /// `reduce` stages that lack its results do not run until it is requeued.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub aborted: bool,
     /// Failed attempts.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub failures: u64,
@@ -400,6 +404,9 @@ pub struct SubmissionStatus {
     pub dead: u64,
     /// Items that were cancelled.
     pub cancelled: u64,
+    /// The cancelled items that are `aborted`, and one more if the submission was cancelled while it was open.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub aborted: u64,
     /// When the submission began, in milliseconds since 1970.
     #[serde(rename = "created_ms")]
     #[schemars(with = "u64")]
@@ -447,6 +454,9 @@ pub(crate) struct Group {
     pub rounds: u64,
     /// Number of items that were dead-lettered, and for which the group does not wait.
     pub dead: u64,
+    /// Number of aborted items. The group is not passed on without their parts.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub aborted: u64,
     /// Whether all parts were passed on.
     pub fired: bool,
     /// Parts that were passed on without a command. Otherwise the item of the command has them.
@@ -534,6 +544,13 @@ fn is_zero(number: &u64) -> bool {
 // === impl SubmissionStatus ===
 
 impl SubmissionStatus {
+    /// Stops counting an item that is removed or restarted.
+    pub(crate) fn subtract(&mut self, item: &Item) {
+        *self.count(item.state) -= 1;
+        self.aborted = self.aborted.saturating_sub(u64::from(item.aborted));
+        self.unrouted = self.unrouted.saturating_sub(item.unrouted.len() as u64);
+    }
+
     /// Number of the submission's items that are counted together with those in this state.
     pub(crate) fn count(&mut self, state: State) -> &mut u64 {
         match state {

@@ -61,7 +61,7 @@ pub(super) fn conclude(call: &Call, facts: &Facts) -> Conclusion {
         pruning: Pruning::Skip,
     };
     if let Some(ending) = &facts.ending {
-        if ending.dead > 0 || ending.lacks_reduce {
+        if ending.dead > 0 || ending.lacks_results {
             conclusion.result = CallResult::Failure;
         } else if call.request.front_end == FrontEnd::Each {
             if ending.cancelled > 0 {

@@ -38,8 +38,8 @@ pub struct Ending {
     pub cancelled: u64,
     /// Items that are not finished, because the call was stopped.
     pub left: u64,
-    /// Whether an edit of the pipeline has cancelled a `reduce` of the call's submission.
-    pub lacks_reduce: bool,
+    /// Whether unfinished work of the call's submission was cancelled.
+    pub lacks_results: bool,
     /// The awaited submissions that still exist.
     pub awaited: Vec<(SubmissionName, SubmissionStatus)>,
     /// The submissions that have the inputs.

@@ -264,7 +264,7 @@ fn needs_own_reduce(call: &Call, facts: &Facts, before: &[KnownSubmission]) -> b
     let has_same_inputs = only.inputs.len() == facts.inputs && only.is_part_of_call();
     !has_same_inputs
         || only.status.open
-        || only.status.cancelled > 0
+        || only.status.cancelled + only.status.aborted > 0
         || only.inputs.iter().any(|it| call.is_stale(it))
 }
 

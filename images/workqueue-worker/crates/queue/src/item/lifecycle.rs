@@ -52,6 +52,7 @@ impl Item {
             partly_routed_in: _,
             // The follower has no attempts and no result yet.
             epoch: _,
+            aborted: _,
             failures: _,
             crashes: _,
             worker: _,
@@ -116,6 +117,7 @@ impl Item {
             wrote_nothing,
             usage,
             took_ms,
+            aborted,
             failures,
             crashes,
             expires_at,
@@ -166,6 +168,7 @@ impl Item {
         *wrote_nothing = false;
         *usage = None;
         *took_ms = 0;
+        *aborted = false;
         *failures = 0;
         *crashes = 0;
         *expires_at = WallMs::ZERO;
@@ -217,6 +220,8 @@ impl Item {
             turn: _,
             counted: _,
             changed_at: _,
+            // A cancelled item has no result to inherit.
+            aborted: _,
             // The caller passes the outputs on again.
             unrouted: _,
             routed_in: _,

@@ -9,11 +9,12 @@
 //!   `on_dead: wait`, and an open submission. [`recount`] restores the count after an edit of the pipeline.
 //! - An item leaves its groups only after its followers have entered them. So the count reaches zero only when all
 //!   parts are there, and then the group *fires*: it passes its parts on as one item.
+//! - A group does not fire while it counts an `aborted` item, whose parts it lacks. A requeue of that item ends this.
 //! - A group that has fired ignores further parts, until a rerun reopens it.
 //! - Parts are sorted by their names and places ([`order`]). Only the choice of parts for a round depends on timing.
 //! - No command runs on parts that the routes of different pipelines have delivered ([`mixed_routes`]).
 
-mod gather;
+pub(super) mod gather;
 pub(super) mod group;
 pub(super) mod mixed_routes;
 pub(super) mod order;

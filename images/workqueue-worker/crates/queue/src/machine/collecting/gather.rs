@@ -18,6 +18,8 @@ pub(crate) enum Departure {
     Normal,
     /// The group counts the item as dead-lettered.
     Dead,
+    /// The group lacks the parts of the item, and must not be passed on.
+    Aborted,
 }
 
 impl Transaction<'_> {
@@ -33,6 +35,19 @@ impl Transaction<'_> {
     pub(crate) fn release_reduces(&mut self, last: &Item) -> Result<()> {
         for id in GroupId::of_submission(self.layout, &last.run) {
             self.leave_group(&id, last, Departure::Normal)?;
+        }
+        Ok(())
+    }
+
+    /// Closes a submission that lacks inputs, without starting its `reduce` stages.
+    pub(crate) fn abort_submission(&mut self, name: &SubmissionName) -> Result<()> {
+        let Some(run) = self.submission(name)?.filter(|run| run.open) else {
+            return Ok(());
+        };
+        run.open = false;
+        run.aborted += 1;
+        for id in GroupId::of_submission(self.layout, name) {
+            self.leave_group(&id, &Item::for_submission(name), Departure::Aborted)?;
         }
         Ok(())
     }
@@ -60,10 +75,10 @@ impl Transaction<'_> {
         item: &Item,
         leaves: impl Fn(OnDead) -> bool,
     ) -> Result<()> {
-        let departure = if item.state == State::Dead {
-            Departure::Dead
-        } else {
-            Departure::Normal
+        let departure = match item.state {
+            State::Dead => Departure::Dead,
+            _ if item.aborted => Departure::Aborted,
+            _ => Departure::Normal,
         };
         for id in GroupId::fed_by(self.layout, stage, item) {
             if leaves(id.on_dead) {
@@ -82,9 +97,10 @@ impl Transaction<'_> {
         let mut group = id.load(self.records)?;
         group.pending = group.pending.saturating_sub(1);
         group.dead += u64::from(departure == Departure::Dead);
+        group.aborted += u64::from(departure == Departure::Aborted);
         id.save(self.records, &group)?;
 
-        if group.pending > 0 {
+        if group.pending > 0 || group.aborted > 0 {
             return Ok(());
         }
         self.fire(id, item, group)

@@ -33,11 +33,14 @@ impl Transaction<'_> {
 
         if let Some(submission) = self.submission(name)? {
             *submission.count(item.state) += 1;
+            submission.aborted += u64::from(item.aborted);
             submission.unrouted += item.unrouted.len() as u64;
         }
         for id in reduces_that_lack(self.layout, &item, name) {
             if id.awaits(&item) {
                 id.enter(self.records)?;
+            } else if item.aborted {
+                id.change(self.records, |group| group.aborted += 1)?;
             } else {
                 // The item is dead-lettered, and this stage does not wait for a requeue.
                 id.change(self.records, |group| group.dead += 1)?;
@@ -53,6 +56,7 @@ impl Transaction<'_> {
     pub(crate) fn leave_submissions(
         &mut self,
         item: Item,
+        departure: Departure,
         leaves: impl Fn(&SubmissionName) -> bool,
     ) -> Result<()> {
         let (left, mut shared_with): (Vec<SubmissionName>, Vec<SubmissionName>) =
@@ -74,10 +78,11 @@ impl Transaction<'_> {
                 let count = submission.count(item.state);
                 *count = count.saturating_sub(1);
                 submission.cancelled += 1;
+                submission.aborted += u64::from(departure == Departure::Aborted);
             }
             for id in reduces_that_lack(self.layout, &item, &name) {
                 if id.awaits(&item) {
-                    self.leave_group(&id, &item, Departure::Normal)?;
+                    self.leave_group(&id, &item, departure)?;
                 }
             }
         }
@@ -87,7 +92,7 @@ impl Transaction<'_> {
 
 /// The groups of a submission's `reduce` stages that have not received the results of an item yet.
 fn reduces_that_lack(layout: &Layout, item: &Item, submission: &SubmissionName) -> Vec<GroupId> {
-    if item.has_ended() {
+    if item.has_ended() && !item.aborted {
         return Vec::new();
     }
     let Some(stage) = layout.position_of(item) else {

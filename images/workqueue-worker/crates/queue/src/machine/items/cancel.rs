@@ -7,11 +7,15 @@ use anyhow::Result;
 use crate::id::{ItemId, SubmissionName};
 use crate::item::{Item, State};
 use crate::machine::Transaction;
+use crate::machine::collecting::gather::Departure;
 use crate::machine::message::{Changed, Choice, Reply};
 use crate::pipeline::{OnDead, Stage, StagePosition};
 
 impl Transaction<'_> {
     /// Cancels the chosen items, unless they are done. If a submission is chosen, its shared inputs go on for the others.
+    ///
+    /// A `join` or `reduce` goes on without a dead-lettered item, which the user has given up. It does not run without
+    /// an unfinished one.
     pub(crate) fn cancel(&mut self, choice: &Choice) -> Result<Reply> {
         let (items, next) = self.choose(choice, &State::CANCELLABLE)?;
         let changed = items.len() as u64;
@@ -20,18 +24,23 @@ impl Transaction<'_> {
             if choice.run.is_some() && !item.shared_with.is_empty() {
                 shared_roots.insert(item.root);
             } else if let Some(stage) = self.layout.position_of(&item) {
-                self.cancel_item(stage, item)?;
+                let aborted = item.state != State::Dead;
+                self.cancel_item(stage, Item { aborted, ..item })?;
             }
         }
         if let Some(run) = &choice.run {
             for root in shared_roots {
                 for item in self.view().family(&root)? {
-                    self.leave_submissions(item, |name| name == run)?;
+                    let departure = match item.state {
+                        State::Dead => Departure::Normal,
+                        _ => Departure::Aborted,
+                    };
+                    self.leave_submissions(item, departure, |name| name == run)?;
                 }
             }
         }
         if let (Some(run), None) = (&choice.run, &next) {
-            self.close_submission(&Item::for_submission(run))?;
+            self.abort_submission(run)?;
         }
         Ok(Reply::Changed(Changed { changed, next }))
     }

@@ -81,6 +81,7 @@ impl Transaction<'_> {
                 self.records.remove(&flow)?;
             }
             if item.expires_at > WallMs::ZERO && item.expires_at <= now {
+                item.aborted = true;
                 self.finish(at, item, State::Cancelled)?;
                 continue;
             }

@@ -80,6 +80,7 @@ impl Transaction<'_> {
         self.change_submissions(&item, |run| {
             run.left = run.left.saturating_sub(1);
             run.changed_at = now;
+            run.aborted += u64::from(item.aborted);
             *run.count(state) += 1;
         })?;
 
@@ -97,10 +98,7 @@ impl Transaction<'_> {
         self.summary.retire_epoch(item.epoch);
         self.leases.remove(id);
 
-        self.change_submissions(&item, |run| {
-            *run.count(item.state) -= 1;
-            run.unrouted = run.unrouted.saturating_sub(item.unrouted.len() as u64);
-        })?;
+        self.change_submissions(&item, |run| run.subtract(&item))?;
         let Some(stage) = self.layout.position_of(&item) else {
             return self.records.remove(&key::item(id));
         };
@@ -114,6 +112,7 @@ impl Transaction<'_> {
             group_id.change(self.records, |group| {
                 group.pending = group.pending.saturating_sub(u64::from(is_awaited));
                 group.dead = group.dead.saturating_sub(u64::from(is_dead && !is_awaited));
+                group.aborted = group.aborted.saturating_sub(u64::from(item.aborted));
             })?;
         }
         self.forget(stage, &item)?;

@@ -10,6 +10,7 @@ use anyhow::Result;
 use crate::id::{ItemId, SubmissionName};
 use crate::item::{Item, State};
 use crate::machine::Transaction;
+use crate::machine::collecting::gather::Departure;
 use crate::machine::collecting::group::{GroupId, remove_group};
 use crate::machine::collecting::parts::{Contribution, PartCache, PartsByRoot};
 use crate::machine::store::key;
@@ -36,7 +37,7 @@ pub(super) fn adopt_family(
     for item in family {
         let item = transaction.enter_submission(item, &like.run)?;
         if is_finished {
-            transaction.leave_submissions(item, |name| *name != like.run)?;
+            transaction.leave_submissions(item, Departure::Normal, |name| *name != like.run)?;
         }
     }
     for Contribution { stage, part, files } in parts.take(&root.id)? {
@@ -78,7 +79,7 @@ pub(super) fn move_items(
         {
             transaction.supersede_submission(name)?;
         }
-        transaction.leave_submissions(item, |name| name != run)?;
+        transaction.leave_submissions(item, Departure::Normal, |name| name != run)?;
     }
     Ok(())
 }

@@ -127,6 +127,10 @@ fn reduces_without_inputs(
     old_submissions: &Runs,
 ) -> Result<BTreeMap<SubmissionName, Vec<ItemId>>> {
     let mut reduces: BTreeMap<SubmissionName, Vec<ItemId>> = BTreeMap::new();
+    // The groups of these submissions have parts, but no item.
+    for (name, _) in old_submissions.iter().filter(|(_, run)| run.aborted > 0) {
+        reduces.insert(name.clone(), Vec::new());
+    }
     let mut with_inputs = BTreeSet::new();
     each_header(records, |item| {
         if item.is_of_reduce() {

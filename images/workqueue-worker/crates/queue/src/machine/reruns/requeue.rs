@@ -163,8 +163,7 @@ fn restart(transaction: &mut Transaction<'_>, stage: StagePosition, mut item: It
 
     transaction.change_submissions(&item, |run| {
         run.left += 1;
-        *run.count(item.state) -= 1;
-        run.unrouted = run.unrouted.saturating_sub(item.unrouted.len() as u64);
+        run.subtract(&item);
     })?;
     transaction.summary.forget_unrouted(&item);
     item.restart();
@@ -286,9 +285,10 @@ fn enter_groups_again(
             continue;
         }
         group_id.enter(transaction.records)?;
-        if is_dead {
+        if is_dead || item.aborted {
             group_id.change(transaction.records, |group| {
-                group.dead = group.dead.saturating_sub(1)
+                group.dead = group.dead.saturating_sub(u64::from(is_dead));
+                group.aborted = group.aborted.saturating_sub(u64::from(item.aborted));
             })?;
         }
     }
