@@ -2,6 +2,7 @@
 //!
 //! The queue is in the directory of the outputs, so a second call continues where the first one ended.
 
+mod in_place;
 mod joblog;
 mod own_edits;
 mod owners;
@@ -26,6 +27,7 @@ use queue::notify::{Event, Target};
 use queue::pipeline::{Pipeline, Retry, Run, Stage};
 use queue::{Content, File, Item, Outcome, Series, SubmissionName};
 
+use self::in_place::Watched;
 use self::joblog::JobLog;
 pub(crate) use self::own_edits::OwnEdits;
 pub(crate) use self::owners::EachSource;
@@ -71,6 +73,9 @@ pub(crate) struct Each {
     /// Hashes of the ids of all inputs that were found, also of those that are left out.
     known: Mutex<BTreeSet<u64>>,
     pub(crate) own_edits: OwnEdits,
+    watched: Mutex<Watched>,
+    /// Whether any change of an input during its command counts as an edit by that command.
+    accepts_edits: bool,
     progress: Mutex<Progress>,
     /// Some files or directories could not be read.
     has_unreadable: AtomicBool,
@@ -152,6 +157,8 @@ impl Each {
             display,
             known: Mutex::default(),
             own_edits: OwnEdits::default(),
+            watched: Mutex::default(),
+            accepts_edits: args.accept_edits,
             progress: Mutex::default(),
             has_unreadable: AtomicBool::new(false),
             has_lost_output: AtomicBool::new(false),
@@ -344,7 +351,7 @@ impl Each {
             }
             Outcome::Done(files) => {
                 self.warn_of_missing_outputs(item, name, files);
-                self.note_own_edit(item);
+                self.note_end(item, files);
             }
             Outcome::Released => {}
         }

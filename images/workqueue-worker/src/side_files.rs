@@ -46,8 +46,8 @@ pub(crate) const COMMAND_SINCE: &str = "command";
 
 // === Records for reruns: a loss can cause a wrong result ===
 
-/// The inputs that a command of `run --each` has edited without changing their size and time. After a loss, the next
-/// call takes these inputs for new ones, and the command edits them a second time.
+/// The inputs of `run --each` that have changed while their commands ran. After a loss, the next call takes these
+/// inputs for new ones, and the command edits them a second time.
 pub(crate) const EDITED_INPUTS: &str = "edited-inputs";
 
 /// A directory with an empty file for each digest of `deps` to which a file was added while commands ran. After a

@@ -77,6 +77,8 @@ struct EachJob {
     state: PathBuf,
     /// Whether the previous call was killed, so that this one continues it.
     is_restart: bool,
+    /// Whether files are skipped that a user may have saved during their commands.
+    skips_edited: bool,
     /// Outputs from before this time belong to another command line.
     command_since: WallMs,
     notify_proxy: Option<NotifyProxy>,
@@ -98,10 +100,6 @@ pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
         // The directory gets the usual permissions. The directory of the queue, which is made later, has fewer.
         std::fs::create_dir_all(&each.output)?;
     }
-    let mut planned = match each.plan() {
-        Ok(planned) => planned,
-        Err(error) => return Ok(misconfigured(&error).into()),
-    };
     let state = if is_default(loaded, "state") {
         each.output.join(STATE_DIR)
     } else {
@@ -110,6 +108,10 @@ pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
     if !each.dry_run || each.prunes {
         each.own_edits = OwnEdits::load(&state)?;
     }
+    let mut planned = match each.plan() {
+        Ok(planned) => planned,
+        Err(error) => return Ok(misconfigured(&error).into()),
+    };
     if each.dry_run {
         planned.iter().try_for_each(|planned| each.show(planned))?;
         if each.prunes && state.is_dir() {
@@ -148,6 +150,7 @@ pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
         command_since: command_since(&each, &state, broker)?,
         notify_proxy: loaded.args.notify_proxy.clone(),
         is_restart: runtime.block_on(was_killed(&each, broker, opened_at))?,
+        skips_edited: each.settle_edits(&planned)?,
         check: Mutex::new(OutputCheck::below(&each.output)),
         call: each.call(),
         each,
@@ -447,6 +450,7 @@ impl EachJob {
                 dead: outcome.dead,
                 cancelled: outcome.cancelled,
                 left: outcome.left,
+                lacks_results: self.skips_edited,
                 ..call::Ending::default()
             }),
             ..Facts::default()
@@ -475,7 +479,10 @@ impl EachJob {
                 return false;
             }
             let needs_rerun = by_id.get(&item.id).is_some_and(|planned| {
-                let lacks_output = || each.lacks_output(planned, item, &mut self.check.lock());
+                let lacks_output = || {
+                    each.is_original_again(planned)
+                        || !planned.is_doubtful() && each.lacks_output(planned, item, &mut self.check.lock())
+                };
                 restart.reason(item, lacks_output).is_some()
             });
             if !needs_rerun && item.state == State::Done {
@@ -499,6 +506,7 @@ impl EachJob {
                  repeat the call when the file is complete, or leave it out with --exclude '{name}'"
             ));
             file.at_rest = true;
+            self.each.note_growing(file);
         }
         self.submit_complete(growing)?;
         Ok(())

@@ -1,32 +1,45 @@
-//! Records the inputs that their own command has edited without changing their size and time.
+//! Records the inputs that have changed while their command ran.
 //!
-//! Such a file looks like one that the user has replaced, so every call would edit it again.
+//! An input that its command has edited looks like a new version, so every call would edit it again.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use queue::id::split_input_id;
-use queue::{Item, ItemId};
+use queue::ItemId;
 
-use crate::inputs::fingerprint::{Digest, Fingerprint};
-use crate::inputs::walk::Stamp;
+use crate::inputs::fingerprint::Fingerprint;
 use crate::side_files;
 
-/// The last edit of each input, by its plain id, which covers only name, size, time and command.
+/// Ends the line of an edit whose author is [`Author::Unknown`].
+const UNKNOWN_AUTHOR: &str = "\tunknown";
+
+/// The edits that earlier calls have recorded.
 #[derive(Default)]
 pub(crate) struct OwnEdits {
     /// Each line of this file has a fingerprint, a plain id and the id of the item, separated by tabs.
     path: PathBuf,
+    /// By the plain id of the edited file, which covers only name, size, time and command.
     edits: HashMap<ItemId, Edit>,
+    items: HashSet<ItemId>,
 }
 
+#[derive(Clone)]
 pub(super) struct Edit {
-    /// The file as the command has left it.
+    /// The file as it was when the command had ended.
     pub(super) result: Fingerprint,
     pub(super) item: ItemId,
+    pub(super) author: Author,
+}
+
+/// Who has changed an input.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum Author {
+    Command,
+    /// A user may have saved the file, and the output would then be outdated.
+    Unknown,
 }
 
 impl OwnEdits {
@@ -36,53 +49,35 @@ impl OwnEdits {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             bytes => bytes.with_context(|| format!("reading {} failed", path.display()))?,
         };
-        let edits = String::from_utf8_lossy(&bytes)
-            .lines()
-            .filter_map(parse)
-            .collect();
-        Ok(Self { path, edits })
+        let mut loaded = Self {
+            path,
+            ..Self::default()
+        };
+        for (plain_id, edit) in String::from_utf8_lossy(&bytes).lines().filter_map(parse) {
+            loaded.items.insert(edit.item.clone());
+            loaded.edits.insert(plain_id, edit);
+        }
+        Ok(loaded)
     }
 
     pub(super) fn get(&self, plain_id: &ItemId) -> Option<&Edit> {
         self.edits.get(plain_id)
     }
 
-    /// Compares an input with its state before the command of `item`. It has this `plain_id` and `stamp` now.
-    pub(super) fn record(
-        &self,
-        item: &Item,
-        input: &Path,
-        plain_id: &ItemId,
-        stamp: Stamp,
-    ) -> Result<()> {
-        let Some(before) = Fingerprint::parse(&item.fingerprint).filter(|it| it.stamp != stamp)
-        else {
-            return Ok(());
-        };
-        let (name, version) = split_input_id(plain_id).unwrap_or_default();
-        let has_same_size_and_time = item.id == *plain_id
-            || item.id == before.digest.id(name, version)
-            || self.get(plain_id).is_some_and(|edit| edit.item == item.id);
-        if !has_same_size_and_time {
-            return Ok(());
-        }
+    /// Whether the input of this item has changed during its command.
+    pub(super) fn has_item(&self, id: &ItemId) -> bool {
+        self.items.contains(id)
+    }
 
-        let digest =
-            Digest::read(input).with_context(|| format!("reading {} failed", input.display()))?;
-        if digest == before.digest {
-            return Ok(());
-        }
-        let line = format!(
-            "{}\t{plain_id}\t{}\n",
-            Fingerprint { stamp, digest },
-            item.id
-        );
+    /// Stores edits for later calls, each with the plain id of its result.
+    pub(super) fn record(&self, edits: &[(ItemId, Edit)]) -> Result<()> {
+        let lines: String = edits.iter().map(line).collect();
         let file = OpenOptions::new()
             .create(true)
             .append(true)
             .open(&self.path);
         file.and_then(|mut file| {
-            file.write_all(line.as_bytes())
+            file.write_all(lines.as_bytes())
                 .and_then(|()| file.sync_data())
                 .and_then(|()| durable_files::sync_name(&self.path))
         })
@@ -90,14 +85,25 @@ impl OwnEdits {
     }
 }
 
+fn line((plain_id, edit): &(ItemId, Edit)) -> String {
+    let author = match edit.author {
+        Author::Command => "",
+        Author::Unknown => UNKNOWN_AUTHOR,
+    };
+    format!("{}\t{plain_id}\t{}{author}\n", edit.result, edit.item)
+}
+
 fn parse(line: &str) -> Option<(ItemId, Edit)> {
+    let (line, author) = match line.strip_suffix(UNKNOWN_AUTHOR) {
+        Some(line) => (line, Author::Unknown),
+        None => (line, Author::Command),
+    };
     let (fingerprint, ids) = line.split_once('\t')?;
     let (plain_id, item) = ids.split_once('\t')?;
-    Some((
-        plain_id.into(),
-        Edit {
-            result: Fingerprint::parse(fingerprint)?,
-            item: item.into(),
-        },
-    ))
+    let edit = Edit {
+        result: Fingerprint::parse(fingerprint)?,
+        item: item.into(),
+        author,
+    };
+    Some((plain_id.into(), edit))
 }

@@ -102,6 +102,10 @@ impl Source for EachSource {
         self.local.store(from, key)
     }
 
+    fn note_start(&self, item: &Item) {
+        self.each.note_start(item);
+    }
+
     fn is_exclusive(&self) -> bool {
         self.is_exclusive
     }

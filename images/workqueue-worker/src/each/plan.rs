@@ -16,6 +16,7 @@ use queue::name::{decoded_path, encoded_path, hash};
 use queue::{Content, File, Item, ItemId, Meta, Submitted};
 
 use super::Each;
+use super::own_edits::{Author, Edit};
 use super::rows::NOTHING;
 use crate::inputs::fingerprint::{FileContent, Fingerprint};
 use crate::inputs::rows::{Row, check_columns};
@@ -31,6 +32,8 @@ pub(crate) struct Planned {
     input: Input,
     /// The file has not changed for a while, so no other program is writing it.
     pub(crate) at_rest: bool,
+    /// The plain id and the record of a file that is as the command of the item `id` has left it.
+    pub(super) edit: Option<Box<(ItemId, Edit)>>,
 }
 
 enum Input {
@@ -45,6 +48,11 @@ enum Input {
 }
 
 impl Planned {
+    /// Whether a user may have saved the file while its command ran.
+    pub(crate) fn is_doubtful(&self) -> bool {
+        matches!(self.edit.as_deref(), Some((_, edit)) if edit.author == Author::Unknown)
+    }
+
     /// How many bytes must be read for the input's fingerprint.
     pub(crate) fn unread_bytes(&self) -> u64 {
         match &self.input {
@@ -82,9 +90,10 @@ impl Each {
             self.display.message(&warning);
         }
         let planned = rows.iter().enumerate().map(|(index, row)| Planned {
-            id: self.register(row.name_in_id(), &row.text),
+            id: self.register(self.plain_id(row.name_in_id(), &row.text)),
             input: Input::Row { index },
             at_rest: true,
+            edit: None,
         });
         Ok(planned.collect())
     }
@@ -112,69 +121,50 @@ impl Each {
     }
 
     fn plan_file(&self, name: &str, status: FileStatus) -> Planned {
+        let plain_id = self.plain_id(name, &status.version());
+        let mut content = FileContent::unread(status.stamp);
+        let edit = self.own_edits.get(&plain_id).filter(|edit| {
+            let path = self.input.join(decoded_path(name));
+            content.distinguish(&path, &plain_id, edit.result).is_none()
+        });
+        let (id, edit) = match edit {
+            Some(edit) => (edit.item.clone(), Some(Box::new((plain_id, edit.clone())))),
+            None => (plain_id, None),
+        };
         Planned {
-            id: self.register(name, &status.version()),
+            id: self.register(id),
             input: Input::File {
                 name: name.into(),
                 size: status.size,
-                content: FileContent::unread(status.stamp),
+                content,
             },
             // A modification time in the future is ignored.
-            at_rest: status.age().is_none_or(|age| age >= AT_REST),
+            at_rest: edit.is_some() || status.age().is_none_or(|age| age >= AT_REST),
+            edit,
         }
     }
 
     /// Gives a file another id if its content differs from that of the known file with its id.
     pub(super) fn distinguish(&self, planned: &mut Planned, known: Fingerprint) {
         let path = self.path(planned);
-        let Input::File { content, .. } = &mut planned.input else {
-            return;
-        };
-        let id = match self.own_edits.get(&planned.id) {
-            Some(edit)
-                if content
-                    .distinguish(&path, &planned.id, edit.result)
-                    .is_none() =>
-            {
-                Some(edit.item.clone())
-            }
-            _ => content.distinguish(&path, &planned.id, known),
-        };
-        if let Some(id) = id {
-            let mut current = self.known.lock();
-            current.remove(&hash(&planned.id));
-            current.insert(hash(&id));
-            planned.id = id;
+        if planned.edit.is_none()
+            && let Input::File { content, .. } = &mut planned.input
+            && let Some(id) = content.distinguish(&path, &planned.id, known)
+        {
+            self.known.lock().remove(&hash(&planned.id));
+            planned.id = self.register(id);
         }
     }
 
-    /// Notes that this version of an input exists, and returns its id.
-    fn register(&self, name: &str, version: &str) -> ItemId {
-        let id = self.plain_id(name, version);
+    /// Notes that this version of an input exists.
+    fn register(&self, id: ItemId) -> ItemId {
         self.known.lock().insert(hash(&id));
         id
     }
 
-    fn plain_id(&self, name: &str, version: &str) -> ItemId {
+    pub(super) fn plain_id(&self, name: &str, version: &str) -> ItemId {
         // Another command makes other outputs.
         shortened_input_id(name, &format!("{version} {}", self.command_in_ids))
-    }
-
-    /// Keeps the next call from taking a change that the item's command has made for a new version of its input.
-    pub(super) fn note_own_edit(&self, item: &Item) {
-        let path = self.input.join(decoded_path(item.input_name()));
-        // Rows have no file here, and a command may remove its input.
-        let Ok(metadata) = fs::metadata(&path) else {
-            return;
-        };
-        let status = FileStatus::from(&metadata);
-        let plain_id = self.plain_id(item.input_name(), &status.version());
-        if let Err(error) = self.own_edits.record(item, &path, &plain_id, status.stamp) {
-            self.display.message(&format!(
-                "{error:#}; the next call may process {} again",
-                path.display()
-            ));
-        }
     }
 
     fn row(&self, index: usize) -> &Row {

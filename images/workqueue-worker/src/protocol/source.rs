@@ -33,6 +33,9 @@ pub(crate) trait Source: Send + Sync {
         false
     }
 
+    /// Is called right before the command of an item starts.
+    fn note_start(&self, _item: &Item) {}
+
     /// Compares the `deps` of an item whose command has ended with the content that the queue knows. After an error, the
     /// outputs are discarded. A server does this itself when it gets the report.
     fn check_deps(&self, _item: &Item) -> Result<()> {

@@ -253,6 +253,7 @@ impl Attempt<'_> {
             record.streams = Some(Streams::new(self.dir.path()));
         }
 
+        self.source.note_start(self.item);
         let place = &self.executors.place;
         let measured = MeasuredItem {
             meter: &self.executors.meter,

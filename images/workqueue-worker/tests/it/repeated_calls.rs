@@ -351,6 +351,44 @@ fn a_command_that_edits_its_input_runs_once_for_each_version() {
     }
 }
 
+const HALVE: &str = r#"value=$(cat "$1"); echo $((value / 2)) > "$1""#;
+
+#[test]
+fn a_command_without_an_output_edits_each_original_once() {
+    let job = Job::new("run", HALVE);
+    let call = || {
+        let mut call = job.command(&["--each", "in", "out", "--", "sh", "job.sh", "{in}"]);
+        assert!(call.output().unwrap().status.success());
+        job.served.dir.files("in")["a"].clone()
+    };
+    // The second original is put back before any call has seen the edit, and the third one afterwards.
+    for calls in [1, 3, 2] {
+        job.write("a", "400\n");
+        for _ in 0..calls {
+            assert_eq!(call(), "200\n");
+        }
+    }
+}
+
+#[test]
+fn a_change_during_a_command_with_an_output_fails_later_calls_until_it_is_accepted() {
+    let job = Job::new("run", &format!("{COPY}; {HALVE}"));
+    job.write("a", "400\n");
+    assert_says(&job.call(&[], 0), "in/a changed while its command ran");
+    for _ in 0..2 {
+        assert_says(&job.call(&[], 1), "--accept-edits");
+    }
+    job.call(&["--accept-edits"], 0);
+    job.call(&[], 0);
+    assert_eq!(job.served.dir.files("in")["a"], "200\n");
+    assert_eq!(job.starts(), 1);
+
+    job.write("a", "60\n");
+    job.call(&["--accept-edits"], 0);
+    job.call(&[], 0);
+    assert_eq!(job.served.dir.files("in")["a"], "30\n");
+}
+
 #[test]
 fn prune_works_after_the_output_directory_was_moved() {
     let job = Job::new("run", r#"split -l1 -d "$1" "$2""#);

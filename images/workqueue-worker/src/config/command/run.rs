@@ -38,6 +38,9 @@ pub(crate) struct RunArgs {
     /// Also process finished files, for example after editing the program
     #[arg(long, requires = "each", conflicts_with = "only-missing", num_args = 0)]
     pub(crate) again: bool,
+    /// Take each change of an input during its command for an edit by that command, and do not process it again
+    #[arg(id = "accept-edits", long, requires = "each", num_args = 0)]
+    pub(crate) accept_edits: bool,
     #[arg(long, requires = "each", conflicts_with = "only-missing", help = PRUNE_HELP, num_args = 0)]
     pub(crate) prune: bool,
     /// Print the commands without running them
