@@ -12,7 +12,7 @@ use settings::{ConfigError, read_text};
 
 use super::certificates::{Connector, TlsSettings, explain};
 use super::connection::{Connection, RESPONSE_TIMEOUT};
-use super::refusal::Refusal;
+use super::error_reply::ErrorReply;
 use super::requirements::{Info, UnsuitableServer};
 use super::url::Kind;
 use super::{Durability, RedisConfig, TemporaryError, keys, store_flag_error};
@@ -190,10 +190,10 @@ impl Server {
                 true
             }
             _ => {
-                let refusal = Refusal::of(error);
+                let reply = ErrorReply::of(error);
                 // While a password is changed, another node or Sentinel may accept the one that this process has.
-                self.next_host += usize::from(refusal == Refusal::WrongPassword);
-                refusal == Refusal::Temporary
+                self.next_host += usize::from(reply == ErrorReply::WrongPassword);
+                reply == ErrorReply::Temporary
             }
         }
     }
@@ -286,7 +286,7 @@ impl Server {
         let mut sentinel = self.connect_to(&self.host().clone())?;
         // A Sentinel without a password refuses a login.
         let primary: Option<(String, u16)> = match command.query(&mut sentinel) {
-            Err(error) if Refusal::of(&error) == Refusal::NeedsAuthentication => {
+            Err(error) if ErrorReply::of(&error) == ErrorReply::NeedsAuthentication => {
                 self.log_in_to_sentinel(&mut sentinel)?;
                 command.query(&mut sentinel)?
             }
@@ -309,7 +309,7 @@ impl Server {
                 .arg(self.password()?.unwrap_or_default()),
         };
         match login.exec(sentinel) {
-            Err(error) if Refusal::of(&error) == Refusal::WrongPassword => {
+            Err(error) if ErrorReply::of(&error) == ErrorReply::WrongPassword => {
                 // While the password is changed, another Sentinel may accept it.
                 self.next_host += 1;
                 let reason = "Sentinel authentication failed; check --redis-sentinel-password-file and \

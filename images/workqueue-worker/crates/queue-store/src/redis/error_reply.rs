@@ -4,7 +4,7 @@ use redis::RedisError;
 
 /// Why a server has refused a command.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Refusal {
+pub(super) enum ErrorReply {
     /// The server is running a slow script, has fewer replicas than `min-replicas-to-write`, or has too many clients.
     Temporary,
     NeedsAuthentication,
@@ -12,7 +12,7 @@ pub(super) enum Refusal {
     Other,
 }
 
-impl Refusal {
+impl ErrorReply {
     pub(super) fn of(error: &RedisError) -> Self {
         match error.code() {
             Some("BUSY" | "NOREPLICAS") => Self::Temporary,
