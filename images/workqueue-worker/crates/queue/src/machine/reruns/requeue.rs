@@ -252,8 +252,12 @@ fn complete_entries(
             ..known.follower()
         };
         if let Some((_, earlier)) = withdrawn.iter().find(|(at, _)| *at == stage) {
-            // A `reduce` keeps the file as its part, and would count it twice if it came from another place.
             item.place.clone_from(&earlier.place);
+            if transaction.layout.pipeline[stage].is_reduce() {
+                // The `reduce` keeps the file as its part, perhaps in an intermediate step, and would count it twice.
+                transaction.insert_ended(stage, item, State::Done)?;
+                continue;
+            }
         } else if position > 0 {
             item.place = place_below("", position);
         }
