@@ -9,6 +9,7 @@ mod owners;
 mod plan;
 pub(crate) mod previous_calls;
 mod rows;
+mod steps;
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -21,17 +22,18 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use parking_lot::Mutex;
-use queue::call::{Call, CallRequest, FrontEnd, QueueSetup, Repeat};
+use queue::call::{Call, CallRequest, Ids, QueueSetup, Repeat};
 use queue::name::{decoded_path, encoded_path, hash};
 use queue::notify::{Event, Target};
 use queue::pipeline::{Pipeline, Retry, Run, Stage};
-use queue::{Content, File, Item, Outcome, Series, SubmissionName};
+use queue::{Content, File, Item, Outcome};
 
 use self::in_place::Watched;
 use self::joblog::JobLog;
 pub(crate) use self::own_edits::OwnEdits;
 pub(crate) use self::owners::EachSource;
 pub(crate) use self::plan::Planned;
+pub(crate) use self::steps::EachSteps;
 use crate::config::RunArgs;
 use crate::display::Display;
 use crate::failure::{is_retried, with_last_line};
@@ -186,23 +188,25 @@ impl Each {
         Pipeline::new(STAGE, vec![stage])
     }
 
-    /// The call as the queue's rules see it.
-    pub(crate) fn call(&self) -> Call {
+    /// The call for so many inputs, as the queue's rules see it. Commands start while later inputs are still read.
+    pub(crate) fn call(&self, inputs: usize) -> Call {
         let request = CallRequest {
-            front_end: FrontEnd::Each,
-            chosen_name: None,
-            unique_name: SubmissionName::default(),
-            series: Series::default(),
+            inputs,
+            is_partial: true,
+            waits: true,
+            owns_queue: true,
+            ids: Ids::StatusAndCommand,
             repeat: if self.again {
                 Repeat::Again
             } else {
                 Repeat::Nothing
             },
             prunes: self.prunes,
+            ..CallRequest::default()
         };
         let queue = QueueSetup {
             pipeline: self.pipeline(),
-            has_rejected_edit: false,
+            has_unused_edit: false,
         };
         Call { request, queue }
     }
@@ -277,7 +281,9 @@ impl Each {
         event.text =
             format!("the run for {input} has ended: {done} files done, {dead} dead-lettered");
         if outcome.cancelled > 0 {
-            event.text.push_str(&format!(", {} cancelled", outcome.cancelled));
+            event
+                .text
+                .push_str(&format!(", {} cancelled", outcome.cancelled));
         }
         let left = outcome.left;
         if left > 0 {

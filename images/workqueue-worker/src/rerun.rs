@@ -36,6 +36,11 @@ pub(crate) fn output_directory(stage: &Stage) -> Option<PathBuf> {
     run.publish.as_deref().map(decoded_path)
 }
 
+/// The directory in which a call that waits restores the deleted outputs of a stage.
+pub(crate) fn restored_directory(stage: &Stage) -> Option<PathBuf> {
+    output_directory(stage).filter(|_| stage.restores())
+}
+
 /// The directories that a search for inputs must not enter.
 pub(crate) fn output_directories(pipeline: &Pipeline) -> Vec<PathBuf> {
     pipeline

@@ -337,7 +337,7 @@ impl Worker {
             .source
             .ask(ask::Report(vec![report]))
             .blocking_reply()
-            .is_ok_and(|Held { held }| held == [true]);
+            .is_ok_and(|Held { held, .. }| held == [true]);
         if was_running {
             info!(
                 item = item.id.as_str(),
@@ -843,7 +843,7 @@ impl Worker {
                 continue;
             }
             let response = self.source.ask(ask::Beat(beats.clone())).reply().await;
-            let Ok(Held { held }) = response else {
+            let Ok(Held { held, .. }) = response else {
                 // The next renewal follows before the leases expire.
                 continue;
             };
@@ -874,12 +874,8 @@ impl Worker {
         let mut beats = Vec::with_capacity(dirs.len());
         for ((id, epoch), dir) in dirs {
             beats.push(Beat {
-                ephemeral: None,
-                has_read_inputs: false,
-                id,
-                epoch,
                 progress: read_progress(&dir.join("progress")).unwrap_or_default(),
-                publishes: Vec::new(),
+                ..Beat::new(id, epoch)
             });
         }
         beats

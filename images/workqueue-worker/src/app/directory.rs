@@ -1,6 +1,5 @@
 //! Runs a command for all files of a directory, and exits.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -9,8 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use management::{Listener, Loaded};
 use parking_lot::Mutex;
-use queue::call::{self, Call, Conclusion, Facts, Plan, Restart, Step, decide};
-use queue::{Choice, Item, ItemId, Receipt, StageStatus, State, Status, Submission, ask};
+use queue::call::{self, Conclusion};
+use queue::{Item, StageStatus, State, Status, ask};
 use queue_store::QueueStore;
 use timestamps::WallMs;
 
@@ -25,10 +24,9 @@ use crate::each::previous_calls::{
     command_since, compare_with_known, count_others, forget_others, name_crashing_items,
     obsolete_outputs, was_killed,
 };
-use crate::each::{Each, EachSource, OwnEdits, Planned};
+use crate::each::{Each, EachSource, EachSteps, OwnEdits, Planned};
 use crate::own_files::STATE_DIR;
 use crate::protocol::outcome::CallOutcome;
-use crate::protocol::reply::AskError;
 use crate::rerun::outputs::OutputCheck;
 use crate::rerun::{self, obsolete::Examined};
 use crate::server::broker::Broker;
@@ -63,7 +61,6 @@ struct Files {
 /// Hands the files of a directory to the queue.
 struct EachJob {
     each: Arc<Each>,
-    call: Call,
     session: Session,
     page: Option<RunWebUi>,
     /// The files that were found, until they are submitted.
@@ -152,7 +149,6 @@ pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
         is_restart: runtime.block_on(was_killed(&each, broker, opened_at))?,
         skips_edited: each.settle_edits(&planned)?,
         check: Mutex::new(OutputCheck::below(&each.output)),
-        call: each.call(),
         each,
         session: session.clone(),
         page,
@@ -183,11 +179,16 @@ fn preview_prune(
     } = &open(loaded, each, &copy.path)?;
     let since = command_since(each, &copy.path, broker)?;
     compare_with_known(each, &mut planned, broker)?;
-    let call = each.call();
-    for files in planned.chunks(CHUNK) {
-        if let Step::Submit(plan) = decide(&call, &facts_of(files))? {
-            send(each, &plan, files, broker)?;
-        }
+    let check = &Mutex::new(OutputCheck::below(&each.output));
+    for planned in planned.chunks(CHUNK) {
+        let steps = EachSteps {
+            each,
+            broker,
+            planned,
+            check,
+            is_restart: false,
+        };
+        runtime.block_on(steps.enqueue())?;
     }
     runtime
         .block_on(obsolete_outputs(
@@ -199,32 +200,6 @@ fn preview_prune(
         ))?
         .preview()?;
     Ok(())
-}
-
-/// The facts before these files are submitted.
-fn facts_of(planned: &[Planned]) -> Facts {
-    Facts {
-        inputs: planned.len(),
-        ..Facts::default()
-    }
-}
-
-fn send(each: &Each, plan: &Plan, planned: &[Planned], broker: &Broker) -> Result<Receipt> {
-    let mut receipt = Receipt::default();
-    for batch in &plan.batches {
-        let inputs = batch.inputs.iter().map(|at| &planned[*at]);
-        let submission = Submission {
-            run: batch.submission.clone(),
-            more: batch.stays_open,
-            items: inputs.map(|it| each.submitted(it, batch)).collect(),
-        };
-        let reply = broker.ask_blocking(ask::Submit(submission));
-        if let Err(refusal @ AskError::Refused(_)) = &reply {
-            bail!("`run --each` cannot process its input files: {refusal}");
-        }
-        receipt.new += reply?.new;
-    }
-    Ok(receipt)
 }
 
 fn open(loaded: &Loaded<Args>, each: &Each, state: &Path) -> Result<Session> {
@@ -323,7 +298,7 @@ impl Job for EachJob {
         check.report(broker, Some(&self.state)).await?;
         let status = broker.ask(ask::Status).await?;
         let outcome = outcome_of(&status, &self.files.lock())?;
-        obsolete.settle(self.conclude(&outcome)?.pruning)?;
+        obsolete.settle(self.conclude(&outcome).pruning)?;
         Ok(0)
     }
 
@@ -345,7 +320,7 @@ impl Job for EachJob {
         let outcome = tally(&self.session.broker, &self.files.lock())?;
         self.each.print_summary();
         print::result(&outcome)?;
-        Ok(rerun::exit_code(self.conclude(&outcome)?.result))
+        Ok(rerun::exit_code(self.conclude(&outcome).result))
     }
 }
 
@@ -422,78 +397,28 @@ impl EachJob {
         Ok(growing)
     }
 
-    /// Takes the steps for these files, up to the wait.
     fn submit(&self, planned: &[Planned]) -> Result<()> {
-        let mut facts = facts_of(planned);
-        loop {
-            match decide(&self.call, &facts)? {
-                Step::Submit(plan) => {
-                    facts.receipt = Some(send(&self.each, &plan, planned, &self.session.broker)?);
-                    let mut files = self.files.lock();
-                    files.submitted += planned.len() as u64;
-                    files.waiting -= planned.len() as u64;
-                }
-                Step::Restart(restart) => {
-                    self.restart(&restart, planned)?;
-                    facts.has_restarted = true;
-                }
-                Step::Wait(_) => return Ok(()),
-                step => bail!("`run --each` cannot take the step {step:?}"),
-            }
-        }
+        let steps = EachSteps {
+            each: &self.each,
+            broker: &self.session.broker,
+            planned,
+            check: &self.check,
+            is_restart: self.is_restart,
+        };
+        self.session.runtime.block_on(steps.enqueue())?;
+        let mut files = self.files.lock();
+        files.submitted += planned.len() as u64;
+        files.waiting -= planned.len() as u64;
+        Ok(())
     }
 
-    fn conclude(&self, outcome: &CallOutcome) -> Result<Conclusion> {
-        let facts = Facts {
-            is_incomplete: self.each.has_unreadable(),
-            ending: Some(call::Ending {
-                dead: outcome.dead,
-                cancelled: outcome.cancelled,
-                left: outcome.left,
-                lacks_results: self.skips_edited,
-                ..call::Ending::default()
-            }),
-            ..Facts::default()
-        };
-        match decide(&self.call, &facts)? {
-            Step::Finish(conclusion) => Ok(conclusion),
-            step => bail!("the call has ended, but has another step: {step:?}"),
-        }
-    }
-
-    /// Restarts the items that earlier calls have left without a usable result.
-    fn restart(&self, restart: &Restart, planned: &[Planned]) -> Result<()> {
-        let each = &self.each;
-        let broker = &self.session.broker;
-        let examined = restart.inputs.iter().map(|at| &planned[*at]);
-        let by_id: BTreeMap<&ItemId, &Planned> = examined.map(|it| (&it.id, it)).collect();
-        let choice = Choice {
-            ids: by_id.keys().copied().cloned().collect(),
-            ..Choice::default()
-        };
-        let runs_again = |item: &Item| {
-            // Otherwise an item that kills the whole container would cause restarts for ever.
-            let is_fatal =
-                item.state == State::Dead && self.is_restart && each.keeps_crashing(item);
-            if is_fatal || each.has_run(item) {
-                return false;
-            }
-            let needs_rerun = by_id.get(&item.id).is_some_and(|planned| {
-                let lacks_output = || {
-                    each.is_original_again(planned)
-                        || !planned.is_doubtful() && each.lacks_output(planned, item, &mut self.check.lock())
-                };
-                restart.reason(item, lacks_output).is_some()
-            });
-            if !needs_rerun && item.state == State::Done {
-                each.count_skipped(1);
-            }
-            needs_rerun
-        };
-        self.session
-            .runtime
-            .block_on(rerun::restart(broker, choice, runs_again))
-            .context("retrying the files that an earlier call left without a result failed")
+    fn conclude(&self, outcome: &CallOutcome) -> Conclusion {
+        self.each.call(0).conclude(&call::Ending {
+            dead: outcome.dead,
+            left: outcome.left,
+            lacks_results: outcome.cancelled > 0 || self.skips_edited || self.each.has_unreadable(),
+            ..call::Ending::default()
+        })
     }
 
     /// Submits files that another program is still writing, such as a log, and names them to the user.

@@ -37,6 +37,12 @@ const LOST_TRANSACTIONS: Loss = Loss::warning(
     "submit the latest inputs again, and give Redis `appendonly yes` with `appendfsync always`",
 );
 
+const EVICTED_INPUTS: Loss = Loss::warning(
+    "forgotten inputs",
+    "finished inputs were forgotten for lack of space, and are processed again if submitted",
+    "enlarge the volume of --state or the memory of Redis, or shorten `retention`",
+);
+
 /// Adds the facts of the queue. Must be called on a thread for blocking calls of the management interface.
 pub(super) fn describe_queue(broker: &Broker, facts: &mut Facts) {
     let query = async {
@@ -63,6 +69,7 @@ pub(super) fn describe_queue(broker: &Broker, facts: &mut Facts) {
     }
     broker.attempts().report("attempts", facts);
     facts.count(LOST_TRANSACTIONS, statistics.lost_transactions);
+    facts.count(EVICTED_INPUTS, statistics.counters.evicted);
     if statistics
         .full_at
         .is_some_and(|at| at.elapsed() < event_lifetime())

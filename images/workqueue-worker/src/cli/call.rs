@@ -1,23 +1,20 @@
-//! Takes the steps that [`decide`] chooses for a call of `submit`, its watcher or `make`.
-//!
-//! A *call* is one use of such a front end, from its list of inputs to its exit code. This file has no rules of its own.
-//! This module sends the request that each [`Step`] names, and notes the response in the call's [`Facts`]:
+//! Takes the [`Steps`] of a call of `submit`, its watcher or `make`. The rules are in [`queue::call`].
 //!
 //! 1. [`Submitter::queue_setup`] and [`Submitter::new_call`] describe the queue and what the user has asked for.
-//! 2. [`Submitter::advance`] takes steps until all work is in the queue, and returns a [`Pause`].
+//! 2. [`Submitter::enqueue`] puts all work into the queue.
 //! 3. A front end that waits calls [`Submitter::wait_and_conclude`], and prints the result with [`Submitter::report`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf, absolute};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use queue::call::{
-    Awaited, Call, CallRequest, Conclusion, Ending, Facts, FrontEnd, KnownSubmission, QueueSetup,
-    Repeat, Step, decide,
+    Call, CallRequest, Conclusion, Ending, Enqueued, Ids, KnownSubmission, Plan, QueueSetup,
+    Repeat, Restart, Steps,
 };
 use queue::name::hash;
 use queue::pipeline::Pipeline;
-use queue::{ItemId, Known, Series, ask};
+use queue::{ItemId, Known, Receipt, Series, SubmissionName, ask};
 
 use super::Submitter;
 use super::inputs::{Input, Inputs, Origin};
@@ -31,36 +28,65 @@ use crate::print::explain;
 use crate::protocol::reply::unless_refused;
 use crate::rerun::obsolete::{Examined, Obsolete};
 
-/// A call, and what its steps have found so far.
+/// A call whose work is in the queue.
 pub(super) struct CallState {
-    pub(super) call: Call,
-    facts: Facts,
-    /// The work that the step [`Step::Restart`] has run again.
+    pub(super) enqueued: Enqueued,
     pub(super) restarted: Restarted,
-    /// For the position of each input that a watcher has submitted before: the id that the input had then.
-    pub(super) previous_ids: BTreeMap<usize, ItemId>,
 }
 
-/// Why [`Submitter::advance`] has returned. Each front end waits and finishes in its own way.
-pub(super) enum Pause {
-    /// The queue has all work of the call, and these items are unfinished.
-    Wait(AwaitedItems),
-    /// The call has nothing to wait for.
-    Finish(Conclusion),
+/// For the position of each input that a watcher has submitted before: the id that the input had then.
+pub(super) type PreviousIds = BTreeMap<usize, ItemId>;
+
+struct SubmitterSteps<'a> {
+    submitter: &'a Submitter,
+    inputs: &'a mut [Input],
+    previous_ids: PreviousIds,
+    restarted: Restarted,
 }
 
-// === impl CallState ===
+impl Steps for SubmitterSteps<'_> {
+    async fn examine(&mut self, call: &Call) -> Result<Vec<KnownSubmission>> {
+        let Self {
+            submitter, inputs, ..
+        } = self;
+        let pipeline = &call.queue.pipeline;
+        submitter.ensure_columns(pipeline, inputs)?;
+        let mut known = submitter.compare_with_known(inputs).await?;
+        submitter.restore_blobs(inputs, &mut known).await?;
 
-impl CallState {
-    /// The queue's records of the inputs before this call.
-    pub(super) fn known_before(&self) -> &[KnownSubmission] {
-        self.facts.before.as_deref().unwrap_or_default()
+        // The queue lacks a record of the other version if an older binary has served it.
+        for input in known.iter_mut().flat_map(|it| &mut it.inputs) {
+            let previous = self.previous_ids.get(&input.index);
+            input.is_superseded |= previous.is_some_and(|id| *id != inputs[input.index].id);
+        }
+        if call.checks_expired_outputs()
+            && let Some(expired) = known.iter_mut().find(|it| it.has_expired())
+        {
+            submitter
+                .find_deleted_outputs(pipeline, inputs, expired, &mut self.restarted)
+                .await?;
+        }
+        Ok(known)
     }
 
-    /// Frees the list of [`Self::known_before`], which has an entry for each input. [`decide`] does not read that list
-    /// once the call is waiting.
-    pub(super) fn forget_known_before(&mut self) {
-        self.facts.before = None;
+    async fn submit(&mut self, plan: &Plan) -> Result<Receipt> {
+        self.submitter.send_plan(plan, self.inputs).await
+    }
+
+    async fn look_up(&mut self) -> Result<Vec<KnownSubmission>> {
+        self.submitter.look_up(self.inputs).await
+    }
+
+    async fn restart(&mut self, restart: &Restart) -> Result<()> {
+        self.submitter
+            .restart(restart, self.inputs, &mut self.restarted)
+            .await
+    }
+
+    async fn cancel_others(&mut self, call: &Call, spared: &[SubmissionName]) -> Result<()> {
+        self.submitter
+            .cancel_others(&call.queue.pipeline, self.inputs, spared)
+            .await
     }
 }
 
@@ -75,7 +101,7 @@ impl Submitter {
         }
         Ok(QueueSetup {
             pipeline: self.queue.ask_with_retries(&ask::Pipeline).await?,
-            has_rejected_edit: known.unused_edit.is_some_and(|edit| edit.rejected),
+            has_unused_edit: known.unused_edit.is_some(),
         })
     }
 
@@ -94,38 +120,37 @@ impl Submitter {
         }
     }
 
-    /// Turns the command line into a call that has taken no step yet.
-    pub(super) fn new_call(&self, queue: QueueSetup, inputs: &Inputs) -> CallState {
+    /// Turns the command line into a call.
+    pub(super) fn new_call(&self, queue: QueueSetup, inputs: &Inputs) -> Call {
         let args = &self.args;
-        let front_end = match self.queue.policy {
-            Policy::Make => FrontEnd::Make,
-            Policy::Client if args.watch => FrontEnd::Watch,
-            Policy::Client if args.wait => FrontEnd::SubmitAndWait,
-            Policy::Client => FrontEnd::Submit,
-        };
+        let owns_queue = self.queue.policy == Policy::Make;
         let repeat = match &args.from {
             Some(stage) => Repeat::From(stage.clone()),
             None if args.again => Repeat::Again,
             None => Repeat::Nothing,
         };
         let request = CallRequest {
-            front_end,
+            inputs: inputs.files.len(),
+            is_incomplete: inputs.is_incomplete(),
+            is_partial: args.watch,
+            waits: args.wait,
+            owns_queue,
+            // Lines and pipes often repeat a text to ask for the same work again.
+            remembers: !owns_queue
+                && !args.inputs.rows.lines
+                && !inputs.files.iter().any(Input::is_from_pipe),
+            ids: if self.queue.policy.has_portable_ids() {
+                Ids::Content
+            } else {
+                Ids::Status
+            },
             chosen_name: args.run.clone(),
             unique_name: unique_name().into(),
             series: self.series(),
             repeat,
             prunes: args.prune,
         };
-        CallState {
-            call: Call { request, queue },
-            facts: Facts {
-                inputs: inputs.files.len(),
-                is_incomplete: inputs.is_incomplete(),
-                ..Facts::default()
-            },
-            restarted: Restarted::default(),
-            previous_ids: BTreeMap::new(),
-        }
+        Call { request, queue }
     }
 
     /// Hash of the arguments that choose the inputs, so that one call never prunes the `reduce` output of another job.
@@ -160,52 +185,25 @@ impl Submitter {
         Series::from_hash(hash(&text))
     }
 
-    /// Takes steps until the queue has all work of the call.
-    pub(super) async fn advance(
+    /// Puts all work of a call into the queue.
+    pub(super) async fn enqueue(
         &self,
-        state: &mut CallState,
+        call: Call,
         inputs: &mut [Input],
-    ) -> Result<Pause> {
-        loop {
-            let CallState { call, facts, .. } = state;
-            match decide(call, facts)? {
-                Step::LookUp => {
-                    self.ensure_columns(&call.queue.pipeline, inputs)?;
-                    let mut known = self.compare_with_known(inputs).await?;
-                    self.restore_blobs(inputs, &mut known).await?;
-                    let previous_ids = &state.previous_ids;
-                    facts.note_lookup(known, |at| {
-                        previous_ids.get(&at).is_some_and(|id| *id != inputs[at].id)
-                    });
-                }
-                Step::Repair(batches) => {
-                    for batch in &batches {
-                        self.send(batch, inputs).await?;
-                    }
-                    facts.note_repair();
-                }
-                Step::FindChangedInputs(submission) => {
-                    facts.changed_inputs = Some(self.changed_inputs(submission, inputs).await?);
-                }
-                Step::Submit(plan) => facts.receipt = Some(self.send_plan(&plan, inputs).await?),
-                Step::LookUpAgain => facts.after = Some(self.look_up(inputs).await?),
-                Step::Restart(restart) => {
-                    state.restarted = self.restart(&restart, inputs).await?;
-                    facts.has_restarted = true;
-                }
-                Step::CancelOthers(Awaited { submissions, .. }) => {
-                    self.cancel_others(&call.queue.pipeline, inputs, &submissions)
-                        .await?;
-                    facts.has_cancelled_others = true;
-                }
-                Step::Wait(awaited) => {
-                    // The wait may be long, and this list has an entry for each input.
-                    facts.after = None;
-                    return Ok(Pause::Wait(AwaitedItems::new(awaited, inputs)));
-                }
-                Step::Finish(conclusion) => return Ok(Pause::Finish(conclusion)),
-            }
-        }
+        previous_ids: PreviousIds,
+    ) -> Result<CallState> {
+        let mut steps = SubmitterSteps {
+            submitter: self,
+            inputs,
+            previous_ids,
+            restarted: Restarted::default(),
+        };
+        let enqueued = call.enqueue(&mut steps).await?;
+        steps.restarted.explain_unchecked();
+        Ok(CallState {
+            enqueued,
+            restarted: steps.restarted,
+        })
     }
 
     /// Checks that rows have the columns that the commands of the first stages use.
@@ -232,7 +230,7 @@ impl Submitter {
     /// Waits for the items, and returns the conclusion with the printed warnings about missing results.
     pub(super) async fn wait_and_conclude(
         &self,
-        state: &mut CallState,
+        state: &CallState,
         awaited: &AwaitedItems,
         inputs: &Inputs,
     ) -> Result<(Conclusion, Vec<String>)> {
@@ -256,7 +254,6 @@ impl Submitter {
 
         let mut ending = Ending {
             dead: tally.items.dead,
-            cancelled: tally.items.cancelled,
             left: tally.items.left,
             lacks_results: tally.lacks_results(),
             awaited: Vec::new(),
@@ -271,11 +268,7 @@ impl Submitter {
                 .awaited
                 .extend(unless_refused(reply)?.map(|status| (name.clone(), status)));
         }
-        state.facts.ending = Some(ending);
-        match decide(&state.call, &state.facts)? {
-            Step::Finish(conclusion) => Ok((conclusion, gaps)),
-            step => bail!("the call has ended, but has another step: {step:?}"),
-        }
+        Ok((state.enqueued.conclude(&ending), gaps))
     }
 
     /// Prints the findings, and names the outputs that have changed. Digests are cached in `state_dir`.

@@ -133,6 +133,14 @@ impl Input {
         }
     }
 
+    pub(super) fn is_from_pipe(&self) -> bool {
+        match &self.origin {
+            Origin::File(_, content) => content.is_none(),
+            Origin::Row(row) => row.table.source.is_empty(),
+            Origin::Object(..) => false,
+        }
+    }
+
     /// The path, URL or line by which the user finds this input.
     pub(super) fn place(&self) -> String {
         match &self.origin {

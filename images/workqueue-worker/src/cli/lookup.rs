@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use queue::call::KnownSubmission;
-use queue::{Choice, IDS_MAX, ItemId, KnownItem, SubmissionName, ask};
+use queue::{IDS_MAX, ItemId, KnownItem, SubmissionName, ask};
 
 use super::Submitter;
 use super::inputs::{Input, Origin};
@@ -12,7 +12,6 @@ use crate::inputs::fingerprint::Fingerprint;
 use crate::print::{count, explain};
 use crate::protocol::calls::SUBMITTED;
 use crate::protocol::reply::unless_refused;
-use crate::rerun::requests::for_each;
 
 impl Submitter {
     /// Queries which submissions have some of the inputs.
@@ -115,29 +114,5 @@ impl Submitter {
             input.is_restored = restored.contains(&inputs[input.index].id);
         }
         Ok(())
-    }
-
-    /// The names of the inputs of which a submission has another version.
-    pub(super) async fn changed_inputs(
-        &self,
-        submission: SubmissionName,
-        inputs: &[Input],
-    ) -> Result<Vec<String>> {
-        let ids: BTreeSet<&ItemId> = inputs.iter().map(|input| &input.id).collect();
-        let names: BTreeSet<&String> = inputs.iter().map(|input| &input.name).collect();
-        let choice = Choice {
-            run: Some(submission),
-            ..Choice::default()
-        };
-
-        let mut changed = Vec::new();
-        for_each(&self.queue, choice, |item| {
-            if item.id == item.root && !ids.contains(&item.id) && names.contains(&item.name) {
-                changed.push(item.name);
-            }
-            Ok(())
-        })
-        .await?;
-        Ok(changed)
     }
 }

@@ -12,17 +12,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use queue::call::{CallResult, Pruning};
 use queue::pipeline::Pipeline;
 use queue::{Choice, ItemId, PublishedFile, SubmissionName, ask, meta_variant};
-use tokio::sync::Mutex;
 
 use self::dep_changes::DepChanges;
 use self::last_call::LastCall;
 use self::ledger::Ledger;
 use self::source::InPlace;
-use super::call::{CallState, Pause};
+use super::call::{CallState, PreviousIds};
 use super::inputs::Inputs;
 use super::link::Link;
 use super::policy::Policy;
@@ -64,7 +63,7 @@ pub(crate) struct Make {
 pub(crate) struct Queued {
     command: Submitter,
     inputs: Arc<Inputs>,
-    call: Mutex<CallState>,
+    call: CallState,
     awaited: AwaitedItems,
     state: PathBuf,
     ledger: Ledger,
@@ -159,18 +158,19 @@ impl Make {
         self.last_call.forget()?;
         self.ledger.record(&self.inputs.files)?;
         broker.ask(ask::SetDeps(self.deps.digests())).await?;
-        let mut call = command.new_call(command.queue_setup().await?, &self.inputs);
-        let Pause::Wait(awaited) = command.advance(&mut call, &mut self.inputs.files).await? else {
-            bail!("the call has ended before its commands have run");
-        };
+        let call = command.new_call(command.queue_setup().await?, &self.inputs);
+        let mut call = command
+            .enqueue(call, &mut self.inputs.files, PreviousIds::new())
+            .await?;
+        let awaited = AwaitedItems::new(&call.enqueued.awaited, &self.inputs.files);
         if mode == MakeMode::Run {
-            call.forget_known_before();
+            call.enqueued.before = Vec::new();
         }
 
         Ok(Some(Queued {
             command,
             inputs: Arc::new(self.inputs),
-            call: Mutex::new(call),
+            call,
             awaited,
             dep_changes: dep_changes::replace_manifest(&self.state, &self.deps.manifest())?,
             deps: Arc::new(self.deps),
@@ -190,7 +190,7 @@ impl Make {
         let mut check = OutputCheck::default();
         let scope = Scope::new(&self.inputs.files, runs);
         for stage in &self.pipeline.stages {
-            let Some(directory) = rerun::output_directory(stage) else {
+            let Some(directory) = rerun::restored_directory(stage) else {
                 continue;
             };
             let choice = Choice {
@@ -222,12 +222,11 @@ impl Queued {
     /// Reports the result after all items have ended, and returns the exit code. Replaced results stay for `retention`.
     pub(crate) async fn end(&self, retention: Duration) -> Result<u8> {
         let command = &self.command;
-        let mut call = self.call.lock().await;
         let (conclusion, gaps) = command
-            .wait_and_conclude(&mut call, &self.awaited, &self.inputs)
+            .wait_and_conclude(&self.call, &self.awaited, &self.inputs)
             .await?;
         command
-            .report(&call, &conclusion, Some(&self.state))
+            .report(&self.call, &conclusion, Some(&self.state))
             .await?;
         let mut remaining = 0;
         if conclusion.pruning != Pruning::Skip {

@@ -1,19 +1,20 @@
 //! Restarts the items of a call that have no usable result, and cancels what earlier calls of `make` have left.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::path::PathBuf;
 
 use anyhow::Result;
-use queue::call::{Reason, Restart};
-use queue::name::hash;
+use queue::call::{KnownSubmission, Reason, Restart};
+use queue::name::{decoded_path, hash};
 use queue::pipeline::{Pipeline, Stage};
-use queue::{Choice, Item, SubmissionName, ask};
+use queue::{Choice, IDS_MAX, Item, PublishedQuery, State, SubmissionName, ask};
 
 use super::Submitter;
 use super::inputs::Input;
 use crate::print::explain;
-use crate::protocol::worker_name::{file_system_of, own_file_system};
+use crate::protocol::worker_name::own_file_system;
 use crate::rerun;
-use crate::rerun::outputs::OutputCheck;
+use crate::rerun::outputs::{OutputCheck, is_deleted};
 use crate::rerun::requests::PAGE_ITEMS;
 
 /// The items for which a call is responsible.
@@ -33,6 +34,19 @@ pub(super) struct Restarted {
     pub(super) inputs: HashSet<u64>,
     /// Has seen the outputs of the other items.
     pub(super) check: OutputCheck,
+    /// The output directories that are mounted only in the workers.
+    unchecked: BTreeSet<PathBuf>,
+}
+
+impl Restarted {
+    pub(super) fn explain_unchecked(&self) {
+        for directory in &self.unchecked {
+            explain(&format!(
+                "not checked for deleted outputs: {} does not exist here. To restore such outputs, add --again",
+                directory.display()
+            ));
+        }
+    }
 }
 
 impl Scope {
@@ -57,26 +71,32 @@ impl Scope {
 
 impl Submitter {
     /// Goes through the stages in their order, because a restart withdraws the items that follow.
-    pub(super) async fn restart(&self, restart: &Restart, inputs: &[Input]) -> Result<Restarted> {
+    pub(super) async fn restart(
+        &self,
+        restart: &Restart,
+        inputs: &[Input],
+        restarted: &mut Restarted,
+    ) -> Result<()> {
         let scope = Scope::new(
             restart.inputs.iter().map(|at| &inputs[*at]),
             &restart.submissions,
         );
         let pipeline = self.queue.ask_with_retries(&ask::Pipeline).await?;
         let own_file_system = own_file_system();
-        let mut restarted = Restarted::default();
         for stage in &pipeline.stages {
-            let directory = rerun::output_directory(stage).filter(|_| stage.replaces());
+            let directory = rerun::restored_directory(stage);
             let is_visible = self.queue.policy.shares_files_with_worker()
                 || directory.as_ref().is_some_and(|it| it.is_dir());
-            let mut is_unchecked = false;
             let mut runs_again = |item: &Item| {
                 if !scope.contains(item) {
                     return false;
                 }
                 // A missing directory was either deleted, or is mounted only in the workers.
-                if !is_visible && file_system_of(&item.worker) != own_file_system {
-                    is_unchecked = true;
+                if item.state == State::Done
+                    && !is_visible
+                    && item.worker.file_system() != own_file_system
+                {
+                    restarted.unchecked.extend(directory.clone());
                     return false;
                 }
                 let lacks_output = || {
@@ -95,15 +115,54 @@ impl Submitter {
                 choice.limit = Some(PAGE_ITEMS);
                 rerun::restart(&self.queue, choice, &mut runs_again).await?;
             }
+        }
+        Ok(())
+    }
 
-            if let Some(directory) = directory.filter(|it| is_unchecked && !it.is_dir()) {
-                explain(&format!(
-                    "not checked for deleted outputs: {} does not exist here. To restore such outputs, add --again",
-                    directory.display()
-                ));
+    /// Marks the expired inputs that lack one of their outputs.
+    pub(super) async fn find_deleted_outputs(
+        &self,
+        pipeline: &Pipeline,
+        inputs: &[Input],
+        expired: &mut KnownSubmission,
+        restarted: &mut Restarted,
+    ) -> Result<()> {
+        let is_local = expired.file_systems.contains(&own_file_system());
+        let directories = pipeline.stages.iter().filter_map(rerun::restored_directory);
+        let (visible, others): (Vec<_>, Vec<_>) =
+            directories.partition(|it| is_local || it.is_dir());
+        restarted.unchecked.extend(others);
+
+        for some in expired
+            .inputs
+            .chunks_mut(IDS_MAX)
+            .filter(|_| !visible.is_empty())
+        {
+            let query = PublishedQuery {
+                ids: some.iter().map(|it| inputs[it.index].id.clone()).collect(),
+                current: true,
+                ..PublishedQuery::default()
+            };
+            let mut lacking = HashSet::new();
+            for file in self
+                .queue
+                .ask_with_retries(&ask::Published(query))
+                .await?
+                .published
+            {
+                let directory = decoded_path(&file.directory);
+                let path = directory.join(decoded_path(&file.name));
+                if visible.contains(&directory)
+                    && path.symlink_metadata().is_err_and(|it| is_deleted(&it))
+                {
+                    lacking.insert(file.input);
+                }
+            }
+            for input in some {
+                input.lacks_output = lacking.contains(&inputs[input.index].id);
             }
         }
-        Ok(restarted)
+        Ok(())
     }
 
     /// Cancels all unfinished items but those of these inputs and submissions.

@@ -12,7 +12,6 @@ use serde_json::json;
 use super::Submitter;
 use super::inputs::{Input, Origin};
 use super::sources::flag_meta;
-use crate::print::{count, explain};
 use crate::protocol::reply::unless_refused;
 use crate::worker::attempt::INLINE_BYTES_MAX;
 
@@ -24,10 +23,6 @@ const REQUEST_BYTES: usize = 4 * 1024 * 1024;
 impl Submitter {
     /// Sends all batches of a plan, and prints how many inputs the queue has accepted.
     pub(super) async fn send_plan(&self, plan: &Plan, inputs: &[Input]) -> Result<Receipt> {
-        if let Some(skipped) = plan.skipped_by_again {
-            explain_partial_again(skipped);
-        }
-
         let mut receipt = Receipt::default();
         for batch in &plan.batches {
             let sent = self.send(batch, inputs).await;
@@ -71,7 +66,7 @@ impl Submitter {
     }
 
     /// Sends a batch, and closes its submission unless that stays open.
-    pub(super) async fn send(&self, batch: &Batch, inputs: &[Input]) -> Result<Receipt> {
+    async fn send(&self, batch: &Batch, inputs: &[Input]) -> Result<Receipt> {
         let files: Vec<&Input> = batch.inputs.iter().map(|at| &inputs[*at]).collect();
         let mut receipt = Receipt::default();
         let mut progress = management::Progress::new("files submitted", files.len());
@@ -162,17 +157,6 @@ fn part_length(files: &[&Input]) -> usize {
         fits
     });
     fitting.count()
-}
-
-fn explain_partial_again(skipped_inputs: u64) {
-    let skipped = match skipped_inputs {
-        0 => "the stages before the changed ones".to_owned(),
-        files => count(files, "file"),
-    };
-    explain(&format!(
-        "the pipeline was changed, so --again recomputes only outdated results, and skips {skipped}. To rerun \
-         everything, repeat the command when it has finished, or use --from with the first stage"
-    ));
 }
 
 /// A name that no other call has.

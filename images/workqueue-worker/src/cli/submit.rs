@@ -2,12 +2,13 @@
 
 use anyhow::{Result, ensure};
 use queue::ask;
-use queue::call::Pruning;
+use queue::call::{Pruning, Reason};
 use queue::name::hash;
 use queue::pipeline::Pipeline;
 
-use super::call::{CallState, Pause};
+use super::call::{CallState, PreviousIds};
 use super::inputs::Input;
+use super::wait::AwaitedItems;
 use super::{Submitter, sources};
 use crate::inputs::walk::print_skipped;
 use crate::print::{count, explain};
@@ -38,16 +39,16 @@ impl Submitter {
         // A queue that cannot be reached at first is an error. Later the command waits for its return.
         contact?;
 
-        let mut call = self.new_call(self.queue_setup().await?, &inputs);
-        let pause = self.advance(&mut call, &mut inputs.files).await?;
-        explain_known(&call, &inputs.files);
-        let conclusion = match pause {
-            Pause::Wait(awaited) => {
-                self.wait_and_conclude(&mut call, &awaited, &inputs)
-                    .await?
-                    .0
-            }
-            Pause::Finish(conclusion) => conclusion,
+        let call = self.new_call(self.queue_setup().await?, &inputs);
+        let call = self
+            .enqueue(call, &mut inputs.files, PreviousIds::new())
+            .await?;
+        explain_known(&call, &inputs.files, self.args.wait);
+        let conclusion = if self.args.wait {
+            let awaited = AwaitedItems::new(&call.enqueued.awaited, &inputs.files);
+            self.wait_and_conclude(&call, &awaited, &inputs).await?.0
+        } else {
+            call.enqueued.leave()
         };
         self.report(&call, &conclusion, None).await?;
         if conclusion.pruning != Pruning::Skip {
@@ -59,20 +60,21 @@ impl Submitter {
 }
 
 /// Explains why files are not processed and how they can be, and why others run again.
-fn explain_known(state: &CallState, inputs: &[Input]) {
-    let mut skipped = state.call.skipped(state.known_before());
+fn explain_known(state: &CallState, inputs: &[Input], waits: bool) {
+    let mut skipped = state.enqueued.skipped();
     skipped.retain(|it| !state.restarted.inputs.contains(&hash(&inputs[it.index].id)));
     let failed = skipped.iter().filter(|it| it.has_failed).count() as u64;
     let outdated = skipped.iter().filter(|it| it.is_outdated).count() as u64;
     let finished = skipped.iter().filter(|it| it.has_ended).count() as u64;
+    let flag = if waits { "--again" } else { "--wait" };
     if failed > 0 {
         explain(&format!(
-            "dead-lettered earlier: {}; `logs` shows why. To retry, use `requeue`",
+            "dead-lettered earlier: {}; `logs` shows why. To retry, add --wait or use `requeue`",
             count(failed, "file")
         ));
     } else if outdated > 0 {
         explain(&format!(
-            "processed before the pipeline was changed: {}. To recompute the results, add --again",
+            "processed before the pipeline was changed: {}. To recompute the results, add {flag}",
             count(outdated, "file")
         ));
     } else if finished > 0 {
@@ -82,10 +84,19 @@ fn explain_known(state: &CallState, inputs: &[Input]) {
         ));
     }
 
-    if !state.restarted.reasons.is_empty() {
-        let items = count(state.restarted.reasons.len() as u64, "item");
-        explain(&format!(
-            "running {items} again, because published files were deleted"
-        ));
+    for (reason, cause) in [
+        (Reason::Failed, "an earlier attempt was dead-lettered"),
+        (Reason::OutputDeleted, "published files were deleted"),
+    ] {
+        let items = state
+            .restarted
+            .reasons
+            .values()
+            .filter(|it| **it == reason)
+            .count();
+        if items > 0 {
+            let items = count(items as u64, "item");
+            explain(&format!("running {items} again, because {cause}"));
+        }
     }
 }

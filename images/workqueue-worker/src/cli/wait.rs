@@ -70,9 +70,9 @@ impl Tally {
 // === impl AwaitedItems ===
 
 impl AwaitedItems {
-    pub(super) fn new(awaited: Awaited, inputs: &[Input]) -> Self {
+    pub(super) fn new(awaited: &Awaited, inputs: &[Input]) -> Self {
         Self {
-            submissions: awaited.submissions,
+            submissions: awaited.submissions.clone(),
             files: awaited
                 .inputs
                 .iter()

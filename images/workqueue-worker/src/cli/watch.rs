@@ -14,12 +14,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use queue::call::QueueSetup;
 use queue::id::ID_BYTES_MAX;
-use queue::pipeline::Pipeline;
-use queue::{IDS_MAX, StageName, ask};
+use queue::{IDS_MAX, ask};
 use tokio::time::sleep;
 
 use self::files::{Progress, SubmittedItem, WatchedFiles};
 use super::Submitter;
+use super::call::PreviousIds;
 use super::content::UploadFailed;
 use super::inputs::{Input, Inputs};
 use super::sources::add_flag_meta;
@@ -47,8 +47,6 @@ struct Watcher<'a> {
     problems: BTreeSet<String>,
     /// The directories to which the queue publishes.
     outputs: Vec<PathBuf>,
-    /// The `reduce` stages of which the user was warned.
-    reported_stages: BTreeSet<StageName>,
 }
 
 impl Submitter {
@@ -69,14 +67,18 @@ impl Submitter {
             files: WatchedFiles::default(),
             problems: BTreeSet::new(),
             outputs: Vec::new(),
-            reported_stages: BTreeSet::new(),
         };
         // A token that is wrong from the start is an error. One that stops working later is being replaced.
         if let Err(AskError::Refused(reason)) = self.queue.client.ask(ask::Status).await {
             bail!("{reason}");
         }
         if let Ok(pipeline) = self.queue.client.ask(ask::Pipeline).await {
-            watcher.warn_of_reports(&pipeline);
+            let setup = QueueSetup {
+                pipeline,
+                has_unused_edit: false,
+            };
+            self.new_call(setup, &Inputs::default())
+                .ensure_supported()?;
         }
 
         let recheck_interval = management::for_tests::fixed_time("WATCH_RECHECK", RECHECK_INTERVAL);
@@ -126,7 +128,6 @@ impl Watcher<'_> {
         }
         let submitter = self.submitter;
         let setup = submitter.queue_setup().await?;
-        self.warn_of_reports(&setup.pipeline);
         let outputs = output_directories(&setup.pipeline);
         if outputs != self.outputs {
             // The scan may have taken outputs for inputs, so it is repeated.
@@ -180,14 +181,19 @@ impl Watcher<'_> {
             files,
             ..Inputs::default()
         };
-        let mut call = self.submitter.new_call(setup.clone(), &inputs);
+        let call = self.submitter.new_call(setup.clone(), &inputs);
         let mut inputs = inputs.files;
+        let mut previous_ids = PreviousIds::new();
         for (index, input) in inputs.iter().enumerate() {
             if let Some(id) = input.path().and_then(|path| self.files.previous_id(path)) {
-                call.previous_ids.insert(index, id.clone());
+                previous_ids.insert(index, id.clone());
             }
         }
-        if let Err(error) = self.submitter.advance(&mut call, &mut inputs).await {
+        if let Err(error) = self
+            .submitter
+            .enqueue(call, &mut inputs, previous_ids)
+            .await
+        {
             let failed = error.downcast_ref::<UploadFailed>().map(|it| &it.input);
             let input = inputs.iter().find(|input| Some(&input.id) == failed);
             let Some(path) = input.and_then(Input::path) else {
@@ -258,24 +264,6 @@ impl Watcher<'_> {
             self.files.set(path, Progress::Pending);
         }
         Ok(())
-    }
-
-    /// Warns once of each `reduce` whose result replaces the previous one.
-    fn warn_of_reports(&mut self, pipeline: &Pipeline) {
-        for (at, stage) in pipeline.iter().filter(|(_, stage)| stage.is_reduce()) {
-            let replaces = pipeline
-                .stages_from(at)
-                .into_iter()
-                .any(|later| pipeline[later].replaces());
-            if replaces && self.reported_stages.insert(stage.name.clone()) {
-                explain(&format!(
-                    "warning: with --watch, the `reduce` stage {} gets only the files that appear together, so each \
-                     new file replaces a complete report with a report of that file; for a report of all files, run \
-                     `submit --wait` regularly instead",
-                    stage.name
-                ));
-            }
-        }
     }
 }
 

@@ -168,6 +168,7 @@ pub(crate) fn may_be_repeated(request: &Request) -> bool {
             | Request::Forget(_)
             | Request::ForgetReplaced(_)
             | Request::ForgetInputs(_)
+            | Request::Evict(_)
             | Request::Collect
             | Request::AdoptBlobs(_)
     )

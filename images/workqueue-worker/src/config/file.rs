@@ -11,7 +11,7 @@ use management::settings::{
 use management::{ConfigError, Location};
 use object_storage::{StoreConfig, StoreKeys};
 use queue::StageName;
-use queue::pipeline::{Kind, Pipeline, Stage};
+use queue::pipeline::{INPUT_RETENTION, Kind, Pipeline, Stage};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +46,8 @@ pub(super) struct FileKeys {
 struct RetentionKeys {
     /// Finished items are removed after this time.
     done: Time,
+    /// `submit` skips a finished file, object or row for this time after it has last seen it.
+    inputs: Time,
 }
 
 scalar!(
@@ -65,6 +67,7 @@ impl Default for RetentionKeys {
     fn default() -> Self {
         Self {
             done: Time::seconds::<{ 24 * 3600 }>(),
+            inputs: Time::seconds::<{ INPUT_RETENTION.as_secs() }>(),
         }
     }
 }
@@ -128,6 +131,7 @@ impl Config {
         let mut stages = sorted(stages)?;
         mark_passed_on(&mut stages);
         let mut pipeline = Pipeline::new(&keys.pipeline.0, stages);
+        pipeline.input_retention = Some(Duration::from_millis(keys.retention.inputs.millis()));
         if let Some(notify) = keys.notify {
             pipeline.notify = super::notify::read(&notify.field(top))?;
         }

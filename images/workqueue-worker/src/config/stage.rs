@@ -12,7 +12,7 @@ use management::settings::values::{Entries, FilePath, Number};
 use queue::name::{encoded, encoded_path};
 use queue::pipeline::{
     Bucket, Dep, ExitMeaning, Kind, Mode, Need, Order, Property, Resources, Retry, Run, Scope,
-    Spared, Stage,
+    Stage,
 };
 
 use self::keys::{
@@ -181,11 +181,8 @@ fn run(stage: &Field<'_>, command: Vec<String>, mode: Mode) -> Result<Run, Confi
         publish,
         bucket: bucket.flatten(),
         replace: keys.replace == Some(true),
-        spares: match keys.replace {
-            Some(true) => Spared::Nothing,
-            None => Spared::Inputs,
-            Some(false) => Spared::Everything,
-        },
+        write_once: keys.replace == Some(false),
+        spares_inputs: keys.replace != Some(true),
         keep_log: keys.logs.0,
         deps: deps.iter().flatten().map(dep).collect::<Result<_, _>>()?,
         inputs: None,

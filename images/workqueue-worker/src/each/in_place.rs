@@ -44,17 +44,19 @@ impl Each {
         let Some((before, (path, after))) = before.zip(self.input_of(item)) else {
             return;
         };
-        let recorded = self.edit(item, &path, before, after, outputs).and_then(|edit| {
-            let Some(edit) = edit else { return Ok(()) };
-            if edit.author == Author::Unknown {
-                self.display.message(&format!(
+        let recorded = self
+            .edit(item, &path, before, after, outputs)
+            .and_then(|edit| {
+                let Some(edit) = edit else { return Ok(()) };
+                if edit.author == Author::Unknown {
+                    self.display.message(&format!(
                     "{} changed while its command ran, so later calls skip it and fail; {REMEDY}",
                     path.display()
                 ));
-            }
-            let plain_id = self.plain_id(item.input_name(), &after.version());
-            self.own_edits.record(&[(plain_id, edit)])
-        });
+                }
+                let plain_id = self.plain_id(item.input_name(), &after.version());
+                self.own_edits.record(&[(plain_id, edit)])
+            });
         if let Err(error) = recorded {
             self.display.message(&format!(
                 "{error:#}; the next call may process {} again",
@@ -96,16 +98,25 @@ impl Each {
             return Ok(None);
         }
 
-        let digest = Digest::read(path).with_context(|| format!("reading {} failed", path.display()))?;
+        let digest =
+            Digest::read(path).with_context(|| format!("reading {} failed", path.display()))?;
         let has_same_content = original.is_some_and(|it| it.digest == digest);
         if has_same_content && has_same_size_and_time && !was_edited_earlier {
             return Ok(None);
         }
-        let is_own = outputs.is_empty() || has_same_size_and_time || has_same_content || self.accepts_edits;
+        let is_own =
+            outputs.is_empty() || has_same_size_and_time || has_same_content || self.accepts_edits;
         Ok(Some(Edit {
-            result: Fingerprint { stamp: after.stamp, digest },
+            result: Fingerprint {
+                stamp: after.stamp,
+                digest,
+            },
             item: item.id.clone(),
-            author: if is_own { Author::Command } else { Author::Unknown },
+            author: if is_own {
+                Author::Command
+            } else {
+                Author::Unknown
+            },
         }))
     }
 
@@ -119,17 +130,24 @@ impl Each {
         if self.accepts_edits {
             let edits = doubtful.iter().filter_map(|it| it.edit.as_deref().cloned());
             let author = Author::Command;
-            let accepted: Vec<_> = edits.map(|(id, edit)| (id, Edit { author, ..edit })).collect();
+            let accepted: Vec<_> = edits
+                .map(|(id, edit)| (id, Edit { author, ..edit }))
+                .collect();
             self.own_edits.record(&accepted)?;
             return Ok(false);
         }
 
         for file in doubtful.iter().take(NAMED_MAX) {
             let path = self.path(file);
-            self.display.message(&format!("changed while its command ran: {}", path.display()));
+            self.display.message(&format!(
+                "changed while its command ran: {}",
+                path.display()
+            ));
         }
         let files = count(doubtful.len() as u64, "file");
-        self.display.message(&format!("skipped, although the output may be outdated: {files}; {REMEDY}"));
+        self.display.message(&format!(
+            "skipped, although the output may be outdated: {files}; {REMEDY}"
+        ));
         Ok(true)
     }
 

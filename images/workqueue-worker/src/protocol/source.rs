@@ -83,24 +83,33 @@ impl dyn Source + '_ {
     }
 }
 
-/// Waits for the response to a heartbeat or report, and returns whether the worker still has the item. While
-/// the queue cannot be reached, the request is repeated, so that a finished result is not lost.
+/// Waits for the response to a heartbeat or report, and returns whether the worker still has the item.
 pub(crate) fn is_held<A: Ask<Reply = Held> + Clone>(
     item: &Item,
     source: &dyn Source,
     request: &A,
-    mut pending: Pending<A>,
+    pending: Pending<A>,
 ) -> bool {
+    await_held(item, source, request, pending).is_some_and(|reply| reply.held == [true])
+}
+
+/// Waits for the response to a heartbeat or report, unless the queue refuses it. While the queue cannot be reached,
+/// the request is repeated, so that a finished result is not lost.
+pub(crate) fn await_held<A: Ask<Reply = Held> + Clone>(
+    item: &Item,
+    source: &dyn Source,
+    request: &A,
+    mut pending: Pending<A>,
+) -> Option<Held> {
     loop {
         match pending.blocking_reply() {
-            Ok(Held { held }) => return held == [true],
             Err(AskError::Unavailable(error)) => {
                 warn!(target: LOG_TARGET, item = item.id.as_str(), %error, "the queue does not respond; keeping the result and \
                                                trying again");
                 #[expect(clippy::disallowed_methods, reason = "backoff before a retry")]
                 thread::sleep(RETRY);
             }
-            Err(_) => return false,
+            reply => return reply.ok(),
         }
         pending = source.ask(request.clone());
     }

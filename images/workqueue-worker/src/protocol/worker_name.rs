@@ -12,11 +12,6 @@ pub(crate) fn unique() -> WorkerName {
     format!("{started:x}-{}-{}", std::process::id(), own_file_system()).into()
 }
 
-/// The part of a worker's name that identifies its root file system.
-pub(crate) fn file_system_of(worker: &WorkerName) -> &str {
-    worker.rsplit('-').next().unwrap_or(worker)
-}
-
 /// Identifies the root file system of this process. Each machine and each container has another one.
 pub(crate) fn own_file_system() -> String {
     let system = rustix::system::uname();

@@ -1,10 +1,10 @@
 //! Compares the published files of finished items with the queue's records.
 
 use std::collections::{BTreeSet, HashMap};
-use std::fs;
 use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use anyhow::Result;
 use queue::name::{decoded_path, encoded_path};
@@ -54,10 +54,7 @@ impl OutputCheck {
                 .symlink_metadata()
             {
                 Ok(metadata) => metadata,
-                Err(error) if matches!(error.kind(), NotFound | NotADirectory) => {
-                    return true;
-                }
-                // A directory that this user may not read proves nothing.
+                Err(error) if is_deleted(&error) => return true,
                 Err(_) => continue,
             };
             let size = item
@@ -123,6 +120,11 @@ impl OutputCheck {
         }
         cache.save()
     }
+}
+
+/// Whether this error means that a file is gone. A directory that this user may not read proves nothing.
+pub(crate) fn is_deleted(error: &io::Error) -> bool {
+    matches!(error.kind(), NotFound | NotADirectory)
 }
 
 /// Maps each published file of `query` to its SHA-256, which is empty if no checksum is recorded.

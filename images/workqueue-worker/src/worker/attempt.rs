@@ -23,7 +23,7 @@ use anyhow::{Context, Result, bail, ensure};
 use command_quoting::NameInProgram;
 use management::duration::{self, millis};
 use queue::name::{decoded_path, is_inside, numbered};
-use queue::pipeline::{self, ExitMeaning, Kind, Mode, Run, Spared, Stage};
+use queue::pipeline::{self, ExitMeaning, Kind, Mode, Run, Stage};
 use queue::{Beat, Content, Failure, File, Item, ItemId, Outcome, Usage, Verdict, ask};
 use rustix::io::Errno;
 use serde_json::{Value, json};
@@ -288,14 +288,14 @@ impl Attempt<'_> {
     /// needs a directory with exactly its own inputs.
     fn reads_in_place(&self) -> bool {
         self.run.replace
-            && self.run.spares == Spared::Nothing
+            && !self.run.spares_inputs
             && self.item.files.len() == 1
             && self.stage.kind == Kind::Run
     }
 
     /// Asks the queue whether the published files that were just copied were still those of this item.
     fn confirm_copies(&self) -> bool {
-        let has_copies = self.run.spares == Spared::Nothing
+        let has_copies = !self.run.spares_inputs
             && !self.reads_in_place()
             && self
                 .item
@@ -306,12 +306,8 @@ impl Attempt<'_> {
             return true;
         }
         let beat = ask::Beat(vec![Beat {
-            id: self.item.id.clone(),
-            epoch: self.item.epoch,
-            progress: String::new(),
-            publishes: Vec::new(),
-            ephemeral: None,
             has_read_inputs: true,
+            ..Beat::new(self.item.id.clone(), self.item.epoch)
         }]);
         is_held(self.item, self.source, &beat, self.source.ask(beat.clone()))
     }

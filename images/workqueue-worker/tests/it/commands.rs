@@ -61,7 +61,7 @@ fn dead_items_are_listed_and_requeued() {
     let output = served.ask(&["wait", "one"]);
     assert_eq!(
         summary(&output),
-        ("done=1 dead=0 cancelled=1 left=0".to_owned(), Some(0))
+        ("done=1 dead=0 cancelled=1 left=0".to_owned(), Some(1))
     );
 }
 

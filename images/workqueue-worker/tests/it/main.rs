@@ -13,6 +13,7 @@ mod commands;
 mod config_errors;
 mod contract;
 mod credentials;
+mod default_outputs;
 mod directory;
 mod each_flags;
 mod fleet;

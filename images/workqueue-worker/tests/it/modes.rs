@@ -156,13 +156,9 @@ fn workers_follow_a_change_of_the_pipeline() {
     let served = Served::new(&stage("old"));
     let queue = served.start("serve", "queue", &[]);
     let _worker = served.start("work", "worker", &[]);
-    let made = |name: &str| {
+    let made = |name: &str, code| {
         served.dir.write(name, "");
-        let path = served.dir.path(name);
-        assert_eq!(
-            summary(&served.ask(&["submit", "--wait", path.to_str().unwrap()])).1,
-            Some(0)
-        );
+        assert_eq!(summary(&served.submit(name, &["--wait"])).1, Some(code));
         let items = served.items();
         let (_, item) = items.iter().find(|(id, _)| id.starts_with(name)).unwrap();
         item["outputs"][0]["text"]
@@ -171,16 +167,16 @@ fn workers_follow_a_change_of_the_pipeline() {
             .trim()
             .to_owned()
     };
-    assert_eq!(made("one"), "old");
+    assert_eq!(made("one", 0), "old");
     served.dir.write("pipeline.yaml", &stage("new"));
     queue.signal(Signal::SIGHUP);
     queue.logged("configuration reloaded");
-    assert_eq!(made("two"), "new");
-    // An invalid configuration changes nothing.
+    assert_eq!(made("two", 0), "new");
+    // An invalid configuration changes nothing, but the results are not those of the file.
     served
         .dir
         .write("pipeline.yaml", "stages: {a: {needs: [a], run: [x]}}");
     queue.signal(Signal::SIGHUP);
     queue.logged("reloading the configuration failed; the old one stays in use");
-    assert_eq!(made("three"), "new");
+    assert_eq!(made("three", 1), "new");
 }

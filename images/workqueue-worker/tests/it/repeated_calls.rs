@@ -188,10 +188,10 @@ fn submit_follows_edits_of_the_pipeline_and_fails_after_a_rejected_one() {
     job.write("b", "2");
     job.edit_pipeline("[sh,", "[sh, -e,");
     job.call(&["--include", "b"], 0);
-    assert_says(&job.call(&["--again"], 0), "skips 1 file.");
-    assert_eq!(job.starts(), 3);
+    job.call(&["--again"], 0);
+    assert_eq!(job.starts(), 4);
     job.call(&["--from", "job"], 0);
-    assert_eq!(job.starts(), 5);
+    assert_eq!(job.starts(), 6);
 
     job.edit_pipeline("replace:", "timout: 1m, replace:");
     assert_says(&job.call(&[], 1), "timout");
@@ -326,14 +326,6 @@ fn unrecorded_files_among_the_outputs_are_reported_or_taken() {
             assert_eq!(job.outputs(), ["a.bak=1", "mine=2", "out/mine.bak=2"]);
         }
     }
-}
-
-#[test]
-fn the_hint_for_a_failed_file_does_not_rerun_the_others() {
-    let job = Job::new("submit", "exit 65");
-    job.write("a", "1");
-    job.call(&[], 1);
-    assert_says(&job.call(&[], 1), "To retry, use `requeue`\n");
 }
 
 #[test]

@@ -128,7 +128,7 @@ fn results_are_made_again_after_a_change() {
             .any(|line| line.starts_with("sum:") && line.ends_with("outdated=1")),
         "{text}"
     );
-    submit(&["--again"]);
+    submit(&[]);
     assert_eq!(sum().as_deref(), Some("240000"));
     let fsck = served.ask(&["fsck"]);
     assert_eq!(summary(&fsck).1, Some(0), "{fsck:?}");

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use testing::server::{Request, Server};
 use testing::{Child, Signal, wait};
 
-use crate::harness::{Served, program};
+use crate::harness::{Served, assert_says, program};
 
 const PIPELINE: &str = "
 retention: {done: 1ms}
@@ -123,7 +123,7 @@ fn a_watcher_keeps_asking_for_its_files_and_repeats_none_that_another_call_has_s
 }
 
 #[test]
-fn a_watcher_warns_only_of_reports_that_each_file_would_replace() {
+fn a_watcher_refuses_only_reports_that_each_file_would_replace() {
     let served = Served::new(
         "stages:
            copy: {run: [cat], publish: out, replace: true}
@@ -132,11 +132,9 @@ fn a_watcher_warns_only_of_reports_that_each_file_would_replace() {
            chart: {needs: [total], run: [cat], publish: charts, replace: true}",
     );
     let _queue = served.start("serve", "queue", &[]);
-    let watcher = watch(&served, &served.url());
-    wait::until("the warning", || {
-        watcher.log().concat().contains("`reduce` stage total")
-    });
-    assert!(!watcher.log().concat().contains("stage batch"));
+    let output = served.submit("in", &["--watch"]);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert_says(&output, "`reduce` stage total");
 }
 
 #[test]

@@ -93,6 +93,10 @@ pub fn is_full(error: &anyhow::Error) -> bool {
 // === impl Disk ===
 
 impl Disk {
+    pub(crate) fn dir(&self) -> Option<&Path> {
+        self.state.as_ref().map(|state| state.path.as_path())
+    }
+
     /// Opens the queue in `directory`, and creates the directory if it is missing.
     ///
     /// # Errors

@@ -299,6 +299,12 @@ impl QueueStore {
         shared.map_or_else(Arc::default, |shared| shared.records.ending_flag())
     }
 
+    /// The directory with the records or their copy, while this process has them.
+    #[must_use]
+    pub fn dir(&self) -> Option<&Path> {
+        self.disk.as_ref()?.dir()
+    }
+
     /// Whether new items may be added. Those that exist can be finished and removed in any case.
     ///
     /// # Errors

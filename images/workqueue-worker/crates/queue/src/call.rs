@@ -1,8 +1,8 @@
 //! Decides what a call submits, waits for and prunes, and its result.
 //!
-//! A *call* is one use of a front end: `submit`, one scan of its watcher, `make`, or `run --each`. The front end asks
-//! [`decide`] for the next [`Step`], takes that step, and notes in [`Facts`] what it has learned. So front ends only
-//! gather facts, send requests and print, and the simulation covers all of their rules.
+//! A *call* is one use of a front end: `submit`, one scan of its watcher, `make`, or `run --each`. The front end
+//! describes itself in a [`CallRequest`], and implements the [`Steps`], which only send requests and look at files.
+//! [`Call::enqueue`] takes these steps in their order, so the simulation runs the same rules as the binary.
 
 mod conclusion;
 mod facts;
@@ -11,121 +11,108 @@ mod request;
 mod restart;
 mod waiting;
 
+use anyhow::Result;
+
 pub use self::conclusion::{CallResult, Conclusion, Finding, Pruning};
-pub use self::facts::{Ending, Facts, KnownInput, KnownSubmission};
+pub use self::facts::{Ending, KnownInput, KnownSubmission};
 pub use self::plan::{Batch, InputKeys, Payload, Plan};
-pub use self::request::{Call, CallRequest, FrontEnd, QueueSetup, Refusal, Repeat};
+pub use self::request::{Call, CallError, CallRequest, Ids, QueueSetup, Repeat};
 pub use self::restart::{Reason, Restart};
 pub use self::waiting::Awaited;
 use crate::id::SubmissionName;
+use crate::machine::Receipt;
 
-/// The next step of a front end. Each step names the member or method of [`Facts`] with which the front end notes the outcome.
+/// The work that a front end does for a call. Inputs are named by their positions among the inputs of the call.
+pub trait Steps {
+    /// Does the same as [`Steps::look_up`] before anything is sent, and compares the reply with the files.
+    fn examine(&mut self, call: &Call) -> impl Future<Output = Result<Vec<KnownSubmission>>>;
+
+    /// Sends the batches of a plan. The receipt is that of the batches with content, plus the plan's known inputs.
+    fn submit(&mut self, plan: &Plan) -> impl Future<Output = Result<Receipt>>;
+
+    /// Asks which submissions have the inputs.
+    fn look_up(&mut self) -> impl Future<Output = Result<Vec<KnownSubmission>>>;
+
+    /// Restarts the items that have ended without a usable result.
+    fn restart(&mut self, restart: &Restart) -> impl Future<Output = Result<()>>;
+
+    /// Cancels all unfinished items but those of the inputs and of these submissions.
+    fn cancel_others(
+        &mut self,
+        call: &Call,
+        spared: &[SubmissionName],
+    ) -> impl Future<Output = Result<()>>;
+}
+
+/// A call whose work is in the queue.
 #[derive(Debug)]
-pub enum Step {
-    /// Ask what the queue knows about the inputs, and upload those whose blobs are missing: [`Facts::note_lookup`].
-    LookUp,
-    /// Send these batches, which restart the inputs that have failed for a missing blob: [`Facts::note_repair`].
-    Repair(Vec<Batch>),
-    /// Look for inputs of which this interrupted submission has another version: `changed_inputs`.
-    FindChangedInputs(SubmissionName),
-    /// Send the batches of this plan: `receipt`.
-    Submit(Plan),
-    /// Ask what the queue knows about the inputs now: `after`.
-    LookUpAgain,
-    /// Restart the items that have ended without a usable result: `has_restarted`.
-    Restart(Restart),
-    /// Cancel all unfinished items but these: `has_cancelled_others`.
-    CancelOthers(Awaited),
-    /// Wait until these items have ended: `ending`.
-    Wait(Awaited),
-    /// Report this conclusion, and exit.
-    Finish(Conclusion),
+pub struct Enqueued {
+    call: Call,
+    submission: SubmissionName,
+    /// The submissions that had some of the inputs before this call. A front end may empty this list, which is long.
+    pub before: Vec<KnownSubmission>,
+    /// The items that the call waits for. Empty if it does not wait.
+    pub awaited: Awaited,
 }
 
-/// Returns the first step of a call that the facts do not show as taken.
-///
-/// # Errors
-/// The queue cannot do what the call asks for, or the call would mix up submissions. Nothing was submitted then.
-pub fn decide(call: &Call, facts: &Facts) -> Result<Step, Refusal> {
-    if facts.ending.is_some() {
-        return Ok(Step::Finish(conclusion::conclude(call, facts)));
-    }
-    if call.request.front_end == FrontEnd::Each {
-        return Ok(decide_for_each(call, facts));
-    }
-
-    let Some(before) = &facts.before else {
-        call.ensure_supported()?;
-        return Ok(Step::LookUp);
-    };
-    let Some(receipt) = &facts.receipt else {
-        return decide_submission(call, facts, before);
-    };
-
-    if call.request.front_end == FrontEnd::Watch
-        && !facts.has_restarted
-        && let Some(restart) = Restart::of_returned_versions(call, before)
-    {
-        return Ok(Step::Restart(restart));
-    }
-    if !call.waits() {
-        return Ok(Step::Finish(conclusion::conclude(call, facts)));
-    }
-
-    let Some(after) = &facts.after else {
-        return Ok(Step::LookUpAgain);
-    };
-    let awaited = Awaited::of(call, facts, &receipt.run, after);
-    if !facts.has_restarted && call.replaces() && call.counted(before).next().is_some() {
-        let restart = Restart::of_all_inputs(call, facts, after, &awaited);
-        return Ok(Step::Restart(restart));
-    }
-    if call.request.front_end == FrontEnd::Make && !facts.has_cancelled_others {
-        return Ok(Step::CancelOthers(awaited));
-    }
-    Ok(Step::Wait(awaited))
-}
-
-/// Decides the steps up to and including the submission.
-fn decide_submission(
-    call: &Call,
-    facts: &Facts,
-    before: &[KnownSubmission],
-) -> Result<Step, Refusal> {
-    let repairs: Vec<Batch> = before
-        .iter()
-        .filter_map(|it| plan::repair(call, it))
-        .collect();
-    if !repairs.is_empty() {
-        return Ok(Step::Repair(repairs));
-    }
-
-    let submission = plan::choose_submission(call, before)?;
-    if plan::may_mix_versions(call, before, &submission) {
-        let Some(changed) = &facts.changed_inputs else {
-            return Ok(Step::FindChangedInputs(submission));
-        };
-        if let Some(input) = changed.first() {
-            return Err(Refusal::ChangedInput {
-                interrupted: submission,
-                input: input.clone(),
-            });
+impl Call {
+    /// Puts all work of the call into the queue.
+    ///
+    /// # Errors
+    /// A step has failed. After a [`CallError`], nothing was submitted.
+    pub async fn enqueue(self, steps: &mut impl Steps) -> Result<Enqueued> {
+        self.ensure_supported()?;
+        let mut before = steps.examine(&self).await?;
+        let receipt = steps.submit(&Plan::new(&self, &mut before)?).await?;
+        if let Some(restart) = Restart::of_returned_versions(&self, &before) {
+            steps.restart(&restart).await?;
         }
-    }
 
-    Ok(Step::Submit(match call.request.front_end {
-        FrontEnd::Watch => Plan::for_watcher(call, facts, before, &submission),
-        _ => Plan::for_all_inputs(call, facts, before, &submission),
-    }))
+        let mut awaited = Awaited::default();
+        if self.request.waits {
+            let after = steps.look_up().await?;
+            awaited = Awaited::of(&self, &receipt.run, &after);
+            if receipt.known > 0 {
+                steps
+                    .restart(&Restart::of_all_inputs(&self, &after, &awaited))
+                    .await?;
+            }
+            if self.request.owns_queue {
+                steps.cancel_others(&self, &awaited.submissions).await?;
+            }
+        }
+        Ok(Enqueued {
+            call: self,
+            submission: receipt.run,
+            before,
+            awaited,
+        })
+    }
 }
 
-/// `run --each` has one stage and sends no content, so it submits all inputs without asking for them first.
-fn decide_for_each(call: &Call, facts: &Facts) -> Step {
-    let Some(receipt) = &facts.receipt else {
-        return Step::Submit(Plan::for_each(call, facts));
-    };
-    if receipt.new < facts.inputs as u64 && !facts.has_restarted {
-        return Step::Restart(Restart::for_each(call, facts));
+impl Enqueued {
+    /// The known inputs whose results the call leaves as they are, unless it restarts their items.
+    #[must_use]
+    pub fn skipped(&self) -> Vec<&KnownInput> {
+        self.call.skipped(&self.before)
     }
-    Step::Wait(Awaited::default())
+
+    /// The result of a call that does not wait.
+    #[must_use]
+    pub fn leave(&self) -> Conclusion {
+        self.with_open_submission(Conclusion::default())
+    }
+
+    /// The result of a call whose awaited items have ended.
+    #[must_use]
+    pub fn conclude(&self, ending: &Ending) -> Conclusion {
+        self.with_open_submission(self.call.conclude(ending))
+    }
+
+    fn with_open_submission(&self, mut conclusion: Conclusion) -> Conclusion {
+        if self.call.request.is_incomplete {
+            conclusion.add(Finding::Incomplete(self.submission.clone()));
+        }
+        conclusion
+    }
 }

@@ -10,6 +10,7 @@ use timestamps::WallMs;
 
 use crate::id::{self, ItemId, Series, StageName, SubmissionName, Variant, WorkerName};
 use crate::list::{Element, List};
+use crate::name::hash;
 
 /// Metadata of an item or a file: names with any JSON values.
 pub type Meta = serde_json::Map<String, serde_json::Value>;
@@ -193,7 +194,7 @@ pub struct Item {
     /// Output files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<File>,
-    /// Sequence number of the publication of the outputs. Only set for stages with `replace: true`.
+    /// Sequence number of the publication of the outputs. Only set for stages with `publish`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub publication: u64,
     /// Names of the published files, if later stages have taken some of them out of `outputs`.
@@ -260,7 +261,7 @@ impl Item {
         self.files.first().map_or("", |file| &file.name)
     }
 
-    /// Names of the files that the item has published, if its stage has `replace: true`.
+    /// Names of the files that the item has published, if its stage has `publish`.
     pub fn published_names(&self) -> impl Iterator<Item = &String> {
         let outputs = self.outputs.iter().filter(|_| self.published.is_empty());
         self.published.iter().chain(outputs.map(|file| &file.name))
@@ -419,6 +420,9 @@ pub struct SubmissionStatus {
     /// older binary began the submission.
     #[serde(default)]
     pub submitted: u64,
+    /// Checksum of the ids of these items, in any order.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub checksum: u64,
     /// Number of files that no route of a `split` stage has taken.
     #[serde(default)]
     pub unrouted: u64,
@@ -544,6 +548,14 @@ fn is_zero(number: &u64) -> bool {
 // === impl SubmissionStatus ===
 
 impl SubmissionStatus {
+    /// Counts a submitted item.
+    pub(crate) fn add_input(&mut self, id: &ItemId) {
+        self.submitted += 1;
+        // The plain sums of these hashes are often equal for similar ids.
+        let mixed = hash(&format!("{:016x}", hash(id)));
+        self.checksum = self.checksum.wrapping_add(mixed);
+    }
+
     /// Stops counting an item that is removed or restarted.
     pub(crate) fn subtract(&mut self, item: &Item) {
         *self.count(item.state) -= 1;

@@ -44,6 +44,7 @@ use self::items::routing::RoutingNotes;
 use self::layout::Layout;
 use self::publications::Publications;
 use self::reruns::cache::ReduceCache;
+use self::reruns::expired_inputs::forget_oldest;
 use self::reruns::known::known;
 use self::reruns::obsolete::published;
 use self::reruns::old_versions::{forget_inputs, forget_replaced};
@@ -139,6 +140,8 @@ pub struct Counters {
     pub failed: u64,
     /// Items that are done.
     pub done: u64,
+    /// Remembered inputs that were forgotten early, for lack of space.
+    pub evicted: u64,
 }
 
 /// Borrows the fields of a [`Queue`], with its records and the time, to change items, leases and groups.
@@ -367,15 +370,16 @@ impl Queue {
                 let items = transaction.claim(&claim)?;
                 Ok(Reply::Items(Page { items, next: None }))
             }
-            Request::Beat(beats) => Ok(Reply::Held(Held {
-                held: transaction.beat(beats)?,
-            })),
+            Request::Beat(beats) => transaction.beat(beats).map(Reply::Held),
             Request::Report(reports) => {
                 let held = reports
                     .into_iter()
                     .map(|report| transaction.report(report))
                     .collect::<Result<_>>()?;
-                Ok(Reply::Held(Held { held }))
+                Ok(Reply::Held(Held {
+                    held,
+                    own: Vec::new(),
+                }))
             }
             Request::Requeue(choice) => requeue(&mut transaction, &choice),
             Request::Cancel(choice) => transaction.cancel(&choice),
@@ -411,6 +415,14 @@ impl Queue {
             Request::Forget(retention) => expiry::forget_old(&mut transaction, retention),
             Request::ForgetReplaced(retention) => forget_replaced(&mut transaction, retention),
             Request::ForgetInputs(ids) => forget_inputs(&mut transaction, &ids),
+            Request::Evict(count) => {
+                let changed = forget_oldest(&mut transaction, now, count)?;
+                transaction.counters.evicted += changed;
+                Ok(Reply::Changed(Changed {
+                    changed,
+                    next: None,
+                }))
+            }
             Request::SetDeps(digests) => self.set_deps(records, digests, now),
             Request::Blobs => expiry::blobs(records).map(Reply::Blobs),
             // The server handles these, because it has the blobs and knows the time of retention. They only come here

@@ -75,7 +75,8 @@ impl Event {
     /// The event for a submission whose items have ended.
     #[must_use]
     pub fn of_submission(run: &str, done: u64, dead: u64, cancelled: u64) -> Self {
-        let mut text = format!("submission {run} has ended: {done} items done, {dead} dead-lettered");
+        let mut text =
+            format!("submission {run} has ended: {done} items done, {dead} dead-lettered");
         if cancelled > 0 {
             text.push_str(&format!(", {cancelled} cancelled"));
         }

@@ -38,7 +38,13 @@ pub struct Pipeline {
     /// that lacks their stage.
     #[serde(skip)]
     pub discards_unfinished: bool,
+    /// How long the queue remembers an input that no client has asked for. `None` means [`INPUT_RETENTION`].
+    #[serde(skip)]
+    pub input_retention: Option<Duration>,
 }
+
+/// The default of `retention.inputs`.
+pub const INPUT_RETENTION: Duration = Duration::from_hours(90 * 24);
 
 /// A step of a pipeline.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
@@ -196,21 +202,13 @@ pub struct Run {
     /// Whether collected files keep their relative names. Otherwise they are numbered.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_names: bool,
-    /// Limits `replace` where `make` has set it. The worker of `make` is in the same process.
+    /// Whether the configuration file has `replace: false`: the stage neither overwrites nor restores any output.
+    /// Without that key, it may overwrite its own output of the same input.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub write_once: bool,
+    /// Limits `replace` where only `make` has set it. The worker of `make` is in the same process.
     #[serde(skip)]
-    pub spares: Spared,
-}
-
-/// The existing files that a stage must not overwrite despite `replace`.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum Spared {
-    /// The configuration file has `replace: true`.
-    #[default]
-    Nothing,
-    /// The configuration file lacks the key.
-    Inputs,
-    /// The configuration file has `replace: false`.
-    Everything,
+    pub spares_inputs: bool,
 }
 
 /// A file, a directory or a glob on which the results of a stage depend.
@@ -325,7 +323,12 @@ impl Pipeline {
             stages,
             notify: Notify::default(),
             discards_unfinished: false,
+            input_retention: None,
         }
+    }
+
+    pub(crate) fn input_retention(&self) -> Duration {
+        self.input_retention.unwrap_or(INPUT_RETENTION)
     }
 
     /// The stages that get the files of a stage, or of one of its ports.
@@ -404,6 +407,17 @@ impl Stage {
     #[must_use]
     pub fn replaces(&self) -> bool {
         (self.run.as_ref()).is_some_and(|run| run.replace && run.publish.is_some())
+    }
+
+    /// Whether the stage publishes files, and writes them again if they are outdated or deleted.
+    #[must_use]
+    pub fn restores(&self) -> bool {
+        (self.run.as_ref()).is_some_and(|run| !run.write_once && run.publish.is_some())
+    }
+
+    /// Whether the stage publishes files with `replace: false`.
+    pub(crate) fn is_write_once(&self) -> bool {
+        (self.run.as_ref()).is_some_and(|run| run.write_once && run.publish.is_some())
     }
 
     /// The directory or bucket to which the stage publishes, as the records of publications name it.

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use queue::call::Reason;
 use queue::name::hash;
-use queue::pipeline::{Pipeline, Spared};
+use queue::pipeline::Pipeline;
 use queue::{Choice, Item, Staleness, State};
 
 use super::Queued;
@@ -28,9 +28,10 @@ impl Queued {
     pub(crate) async fn list(&self, pipeline: &Pipeline) -> Result<bool> {
         let files = &self.inputs.files;
         let scope = Scope::new(files, &[]);
-        let call = self.call.lock().await;
+        let call = &self.call;
         let known: KnownInputs = call
-            .known_before()
+            .enqueued
+            .before
             .iter()
             .flat_map(|it| &it.inputs)
             .map(|file| (hash(&files[file.index].id), file.staleness))
@@ -41,10 +42,7 @@ impl Queued {
         let mut rewritten = Vec::new();
         for stage in &pipeline.stages {
             let name = &stage.name;
-            let spares_inputs = stage
-                .run
-                .as_ref()
-                .is_some_and(|run| run.spares != Spared::Nothing);
+            let spares_inputs = stage.run.as_ref().is_some_and(|run| run.spares_inputs);
             // Only a command knows which files it writes, so the items that follow cannot be named.
             let causes: Vec<&str> = stage
                 .needs
@@ -78,7 +76,7 @@ impl Queued {
                         }
                         rewritten.push(output);
                     }
-                    let reason = self.reason(&call, &item, &scope, &known);
+                    let reason = self.reason(call, &item, &scope, &known);
                     Ok(print::result(print::printable(&format!(
                         "{name}: {subject} ({reason})"
                     )))?)
@@ -129,7 +127,8 @@ impl Queued {
             Some(Reason::Again) | None => {}
         }
         let mut stale = call
-            .known_before()
+            .enqueued
+            .before
             .iter()
             .filter_map(|it| it.stale_stages.get(&item.stage));
         if stale.any(|it| *it == Staleness::NewStage) {
@@ -143,7 +142,8 @@ impl Queued {
                 staleness.map_or("another stage of this input runs again", Staleness::as_str)
             }
             None => call
-                .known_before()
+                .enqueued
+                .before
                 .iter()
                 .find_map(|it| it.stale_stages.get(&item.stage))
                 .map_or("the set of inputs or the pipeline has changed", |it| {

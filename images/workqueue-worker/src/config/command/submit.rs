@@ -29,13 +29,13 @@ pub(crate) struct SubmitArgs {
     /// Name for this submission [default: generated]
     #[arg(long, value_name = "RUN")]
     pub(crate) run: Option<SubmissionName>,
-    /// Wait for all items to finish. Exits with 1 if any were dead-lettered
+    /// Retry failed files, renew outdated and deleted outputs, and wait. Exits with 1 if results are missing
     #[arg(long, num_args = 0)]
     pub(crate) wait: bool,
     #[arg(long, value_name = "URL|COMMAND", value_parser = notify::read_flag, requires = "wait")]
     #[arg(help = notify_help("When all items have finished"))]
     pub(crate) notify: Option<Target>,
-    /// Reprocess known files. After a pipeline change, only outdated results are recomputed
+    /// Process all given files, also those that are finished
     #[arg(long, num_args = 0)]
     pub(crate) again: bool,
     /// Keep watching the directories, and submit each new or changed file once it is complete

@@ -110,9 +110,8 @@ pub(crate) struct RunKeys {
     /// paths start at the configuration file's directory. Without `publish`, the queue
     /// [stores them](#results-and-blobs).
     pub(super) publish: Option<Deferred<FilePath>>,
-    /// Whether results may overwrite files in `publish`. Otherwise a file with different content is an error.
-    /// Without this key, `make` [overwrites all but its inputs](guarantees.md#your-files).
-    #[schemars(extend("default" = false))]
+    /// With `true`, results overwrite any file in `publish`. With `false`, they neither overwrite nor restore one.
+    /// Without this key, a stage [overwrites only its own output](guarantees.md#your-files) of the same input.
     pub(super) replace: Option<bool>,
     /// List of [further files](pipelines.md#depend-on-scripts-and-reference-files), directories or globs. The stage
     /// reruns when their content changes. Relative paths start at the configuration file's directory.

@@ -37,10 +37,10 @@ use super::workers::WaitingWorkers;
 use super::{
     AfterExport, Broker, Latest, Message, PendingExport, PendingRequest, ReplySender, Service,
 };
-use crate::clock;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::Tokens;
 use crate::server::notify::{Notifier, NotifyProxy};
+use crate::{clock, disk};
 
 const LOG_TARGET: &str = "workqueue_worker::broker::thread";
 /// Most requests in one transaction.
@@ -49,6 +49,8 @@ const BATCH_MAX: usize = 512;
 const STOPPED_MIN: Duration = Duration::from_secs(2);
 /// Longest time that a worker may wait for an item.
 const WAIT_MAX: Duration = Duration::from_mins(1);
+/// While space is short, so many remembered inputs are forgotten for each submitted item, which takes about their room.
+const EVICTED_PER_ITEM: usize = 10;
 /// Why a submission is refused while the Redis server has no free memory.
 const MEMORY_FULL: &str = "the memory of the Redis server is full, so new items are refused; raise its `maxmemory`, \
                            or shorten `retention` so that finished items are removed sooner";
@@ -387,6 +389,14 @@ impl QueueThread {
             if self.is_full && !was_full {
                 warn!(target: LOG_TARGET, "{MEMORY_FULL}");
             }
+            if self.is_full
+                || self
+                    .store
+                    .dir()
+                    .is_some_and(|dir| disk::shortage(dir).is_some())
+            {
+                batch.insert(0, eviction_for(batch));
+            }
             if self.is_full {
                 let submissions = batch.extract_if(.., |pending| adds_items(pending));
                 refuse(submissions.map(|pending| pending.response), MEMORY_FULL);
@@ -489,6 +499,18 @@ impl QueueThread {
             })
         });
         super::release(&self.returned_items)
+    }
+}
+
+/// A request that makes room for the items of a batch. No one waits for its response.
+fn eviction_for(batch: &[PendingRequest]) -> PendingRequest {
+    let items = batch.iter().map(|pending| match &pending.request {
+        Request::Submit(submission) => submission.items.len(),
+        _ => 0,
+    });
+    PendingRequest {
+        request: Request::Evict(items.sum::<usize>() * EVICTED_PER_ITEM),
+        response: oneshot::channel().0,
     }
 }
 

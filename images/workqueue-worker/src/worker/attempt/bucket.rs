@@ -7,19 +7,20 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Context, Error, Result, bail};
+use anyhow::{Context, Error, Result, bail, ensure};
+use aws_lc_rs::digest;
 use futures_util::TryStreamExt;
 use object_storage::{Problem, ProblemKind};
 use object_store::path::Path as Key;
 use object_store::{Attribute, Attributes, GetResult, ObjectStoreExt, PutMode, PutOptions};
 use parking_lot::Mutex;
+use queue::Digest;
 use queue::name::{encoded, hash};
-use queue::pipeline::Spared;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
 
 use super::Attempt;
-use super::publish::{Conflict, submitted_name};
+use super::publish::{Conflict, is_own_output, submitted_name};
 use crate::storage::blobs::{StoreKind, chunks, upload};
 use crate::storage::bucket::{Bucket, ITEM, StoreError, with_retries};
 use crate::transfer_pool::Sender;
@@ -40,6 +41,22 @@ pub(super) struct BucketTarget<'a> {
     bucket: Arc<Bucket>,
     /// The metadata of new objects.
     origin: Attributes,
+}
+
+/// An output that the bucket lacks.
+pub(super) struct Upload<'a> {
+    from: &'a Path,
+    key: Key,
+    mode: PutMode,
+}
+
+/// What a bucket has in the place of an output.
+enum Existing {
+    Nothing,
+    SameContent,
+    Replaceable,
+    /// Other content, and the stage lacks `replace: true`.
+    Protected,
 }
 
 /// A failure of the bucket that may pass. The item returns to the queue without the loss of an attempt.
@@ -80,18 +97,22 @@ impl<'a> BucketTarget<'a> {
         })
     }
 
-    /// Uploads outputs, each given by its path and its name. All are checked before the first one is uploaded.
-    pub(super) fn publish(&self, outputs: &[(&Path, &Path)]) -> Result<()> {
-        let runtime = &self.attempt.executors.runtime;
+    /// Decides how each output, given by its path and its name, is uploaded. Fails if an object must stay.
+    pub(super) fn check<'p>(&self, outputs: &[(&'p Path, &Path)]) -> Result<Vec<Upload<'p>>> {
         let mut uploads = Vec::with_capacity(outputs.len());
         for (from, name) in outputs {
             let key = self.key(name)?;
-            let mode = runtime
-                .block_on(with_retries(async || self.mode(from, &key).await))
+            let mode = self
+                .mode(from, name, &key)
                 .map_err(|error| self.explained(error, &key))?;
-            uploads.extend(mode.map(|mode| (from, key, mode)));
+            uploads.extend(mode.map(|mode| Upload { from, key, mode }));
         }
-        for (from, key, mode) in uploads {
+        Ok(uploads)
+    }
+
+    pub(super) fn publish(&self, uploads: Vec<Upload<'_>>) -> Result<()> {
+        let runtime = &self.attempt.executors.runtime;
+        for Upload { from, key, mode } in uploads {
             let uploaded = runtime.block_on(with_retries(async || {
                 self.upload(from, &key, mode.clone()).await
             }));
@@ -114,9 +135,32 @@ impl<'a> BucketTarget<'a> {
     }
 
     /// How an output may be uploaded. Returns `None` if the bucket has it already.
-    async fn mode(&self, from: &Path, key: &Key) -> Result<Option<PutMode>> {
+    fn mode(&self, from: &Path, name: &Path, key: &Key) -> Result<Option<PutMode>> {
+        let runtime = &self.attempt.executors.runtime;
+        match runtime.block_on(with_retries(async || self.existing(from, key).await))? {
+            Existing::Nothing => Ok(Some(PutMode::Create)),
+            Existing::SameContent => Ok(None),
+            Existing::Replaceable => Ok(Some(PutMode::Overwrite)),
+            Existing::Protected => {
+                let digest = runtime.block_on(with_retries(async || self.sha256(key).await))?;
+                ensure!(is_own_output(self.attempt, name, digest), protected());
+                Ok(Some(PutMode::Overwrite))
+            }
+        }
+    }
+
+    async fn sha256(&self, key: &Key) -> Result<Digest> {
+        let mut content = self.bucket.store.get(key).await?.into_stream();
+        let mut hasher = digest::Context::new(&digest::SHA256);
+        while let Some(chunk) = content.try_next().await? {
+            hasher.update(&chunk);
+        }
+        Ok(hex::encode(hasher.finish()).into())
+    }
+
+    async fn existing(&self, from: &Path, key: &Key) -> Result<Existing> {
         let existing = match self.bucket.store.get(key).await {
-            Err(object_store::Error::NotFound { .. }) => return Ok(Some(PutMode::Create)),
+            Err(object_store::Error::NotFound { .. }) => return Ok(Existing::Nothing),
             existing => existing?,
         };
         let [is_same_item, is_same_submission, is_same_input] = [ITEM, RUN, INPUT].map(|name| {
@@ -128,7 +172,7 @@ impl<'a> BucketTarget<'a> {
             .get(&Attribute::Metadata(INPUT_NAME.into()));
         let owner = owner.and_then(|name| hex::decode(name.as_bytes()).ok());
         if has_content(existing, from).await? {
-            return Ok(None);
+            return Ok(Existing::SameContent);
         }
         if is_same_submission && !is_same_input {
             let owner = owner
@@ -139,14 +183,11 @@ impl<'a> BucketTarget<'a> {
      for example by {{out}}.jpg instead of {{out.}}.jpg"
             )));
         }
-        if !is_same_item
-            && (!self.attempt.run.replace || self.attempt.run.spares == Spared::Everything)
-        {
-            let reason = "the object already exists with different content; add `replace: true` to the stage to \
-                replace such objects";
-            bail!(Conflict(reason.to_owned()));
-        }
-        Ok(Some(PutMode::Overwrite))
+        let run = self.attempt.run;
+        Ok(match is_same_item || (run.replace && !run.write_once) {
+            true => Existing::Replaceable,
+            false => Existing::Protected,
+        })
     }
 
     async fn upload(&self, from: &Path, key: &Key, mode: PutMode) -> Result<()> {
@@ -156,9 +197,12 @@ impl<'a> BucketTarget<'a> {
         match error.downcast_ref().map(|error| Problem::new(error).kind) {
             // Another worker may have been quicker, or the store cannot create objects on a condition.
             Some(ProblemKind::Exists | ProblemKind::NotSupported) => {
-                match self.mode(from, key).await? {
-                    Some(_) => self.put(from, key, PutMode::Overwrite).await,
-                    None => Ok(()),
+                match self.existing(from, key).await? {
+                    Existing::Nothing | Existing::Replaceable => {
+                        self.put(from, key, PutMode::Overwrite).await
+                    }
+                    Existing::SameContent => Ok(()),
+                    Existing::Protected => Err(protected().into()),
                 }
             }
             _ => Err(error),
@@ -200,6 +244,11 @@ impl<'a> BucketTarget<'a> {
         }
         error.context(failed)
     }
+}
+
+fn protected() -> Conflict {
+    let reason = "the object already exists with different content; add `replace: true` to the stage to replace such objects";
+    Conflict(reason.to_owned())
 }
 
 /// Whether an object has the same bytes as a file.

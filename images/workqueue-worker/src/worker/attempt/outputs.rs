@@ -2,20 +2,19 @@
 
 use std::ffi::OsStr;
 use std::fs;
-use std::io::{self, BufRead, BufReader, ErrorKind};
+use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use aws_lc_rs::digest;
 use queue::exact::quote_long_numbers;
 use queue::name::{decoded_path, encoded_path};
-use queue::{Beat, Content, Digest, File, Item, Meta, PlannedOutput, PublishedFile, ask};
+use queue::{Beat, Content, File, Item, Meta, PlannedOutput, PublishedFile, ask};
 
 use super::bucket::BucketTarget;
 use super::container::is_ephemeral;
-use super::publish::{Conflict, publish, refuse};
+use super::publish::{Conflict, publish, refuse, sha256};
 use super::sync_group::Member;
 use super::{Attempt, output_name, within};
 use crate::clock;
@@ -75,7 +74,7 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
         for path in &paths {
             let name = path.strip_prefix(&dir).unwrap_or(path);
             let exists = to.join(name).try_exists()?;
-            let unchanged = exists && refuse(attempt, path, &to.join(name))?;
+            let unchanged = exists && refuse(attempt, path, name, &to.join(name))?;
             planned.extend(plan(attempt, path, name, unchanged)?);
             outputs.push(Output {
                 name: encoded_path(name),
@@ -104,9 +103,13 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
         let meta = meta(path)?;
         let content = match (&target, &bucket) {
             (_, Some(bucket)) => Content::Path(bucket.url(relative)?),
-            (Some(to), _) => {
-                Content::Path(publish(attempt, &mut member, path, &within(to, &name)?)?)
-            }
+            (Some(to), _) => Content::Path(publish(
+                attempt,
+                &mut member,
+                path,
+                relative,
+                &within(to, &name)?,
+            )?),
             // Many small texts would make a large item.
             _ => match inline(path, size).filter(|_| size <= inline_budget) {
                 Some(text) => {
@@ -163,20 +166,21 @@ fn publish_to_bucket<'a>(
     for (path, name) in &outputs {
         planned.extend(plan(attempt, path, name, false)?);
     }
-    ensure_lease(attempt, planned, None)?;
     let target = BucketTarget::open(attempt, &bucket.url)?;
-    target.publish(&outputs)?;
+    let uploads = target.check(&outputs)?;
+    ensure_lease(attempt, planned, None)?;
+    target.publish(uploads)?;
     Ok((!bucket.is_passed_on).then_some(target))
 }
 
-/// Describes an output for the queue, if it could overwrite the result of another item.
+/// Describes an output for the queue, which records who has written each path.
 fn plan(
     attempt: &Attempt<'_>,
     path: &Path,
     name: &Path,
     unchanged: bool,
 ) -> Result<Option<PlannedOutput>> {
-    if !attempt.run.replace || attempt.source.is_exclusive() || is_meta_file(path) {
+    if attempt.source.is_exclusive() || is_meta_file(path) {
         return Ok(None);
     }
     Ok(Some(PlannedOutput {
@@ -207,17 +211,6 @@ pub(crate) fn is_as_published(path: &Path, published: &PublishedFile) -> io::Res
     })
 }
 
-fn sha256(path: &Path) -> io::Result<Digest> {
-    let mut file = BufReader::with_capacity(64 * 1024, fs::File::open(path)?);
-    let mut hasher = digest::Context::new(&digest::SHA256);
-    while let chunk @ [_, ..] = file.fill_buf()? {
-        hasher.update(chunk);
-        let length = chunk.len();
-        file.consume(length);
-    }
-    Ok(hex::encode(hasher.finish()).into())
-}
-
 fn ensure_lease(
     attempt: &Attempt<'_>,
     publishes: Vec<PlannedOutput>,
@@ -230,18 +223,16 @@ fn ensure_lease(
     // Published files cannot be taken back, so the lease must be valid.
     let Item { id, epoch, .. } = attempt.item;
     let beat = Beat {
-        id: id.clone(),
-        epoch: *epoch,
-        progress: String::new(),
         publishes,
         ephemeral: directory.map(is_ephemeral),
         has_read_inputs: attempt.reads_in_place(),
+        ..Beat::new(id.clone(), *epoch)
     };
     let beat = ask::Beat(vec![beat]);
     let held = is_held(attempt.item, source, &beat, source.ask(beat.clone()));
     ensure!(
         held,
-        "the item was superseded or its lease had expired, so nothing was published"
+        "the item was cancelled or its lease had expired, so nothing was published"
     );
     Ok(())
 }

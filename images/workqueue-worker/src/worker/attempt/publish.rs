@@ -1,19 +1,19 @@
 //! Moves the outputs of a command to the directory `publish`, without replacing files that must stay.
 //!
-//! A stage with `replace: true` may also replace files that the queue has not written, but two files of one submission
-//! must not have the same result: the second one would silently replace the first. So each published file
-//! has an attribute that says from which submission and file it came. File systems without attributes cannot detect
-//! this.
+//! Without `replace`, a stage replaces only its own output of the same input. With `replace: true`, it may also replace
+//! files that the queue has not written, but two files of one submission must not have the same result: the second one
+//! would silently replace the first. So each published file has an attribute that says from which submission and file
+//! it came. File systems without attributes cannot detect this.
 
 use std::fs::{self, File as Open};
-use std::io::Read;
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
-use queue::Item;
+use aws_lc_rs::digest;
 use queue::id::name_before_last_at;
 use queue::name::encoded_path;
-use queue::pipeline::Spared;
+use queue::{Beat, Digest, Item, PlannedOutput, ask};
 use rustix::fs::{CWD, RenameFlags, XattrFlags, getxattr, link, rename, renameat_with, setxattr};
 use rustix::io::Errno;
 
@@ -22,6 +22,7 @@ use super::partial::partial_name;
 use super::sync_group::Member;
 use crate::clock;
 use crate::exec::is_not_offered;
+use crate::protocol::source::await_held;
 
 /// Attribute of a published file: the name of the submission, a line end, and the name of the submitted file.
 const ORIGIN: &str = "user.workqueue-worker.origin";
@@ -36,7 +37,7 @@ pub(super) struct Conflict(pub(super) String);
 
 /// Fails if there is already another file with the name of an output, which must stay. Returns whether that file has
 /// the same content.
-pub(super) fn refuse(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<bool> {
+pub(super) fn refuse(attempt: &Attempt<'_>, from: &Path, name: &Path, to: &Path) -> Result<bool> {
     if !to.try_exists()? {
         return Ok(false);
     }
@@ -59,7 +60,7 @@ pub(super) fn refuse(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<bo
             to.display()
         )));
     }
-    if may_replace(attempt, to) {
+    if may_replace(attempt, to) || (to.is_file() && is_own_output(attempt, name, sha256(to)?)) {
         return Ok(false);
     }
     let owner = other_input(attempt, to)
@@ -80,12 +81,27 @@ fn may_replace(attempt: &Attempt<'_>, to: &Path) -> bool {
             .ok()
             .is_some_and(|it| clock::changed_at(&it) >= attempt.item.created_at)
     };
-    let replaces = attempt.run.replace && attempt.run.spares != Spared::Everything;
+    let replaces = attempt.run.replace && !attempt.run.write_once;
     (replaces || (attempt.item.crashes > 0 && is_new())) && !is_spared_input(attempt, to)
 }
 
+/// Asks the queue whether the existing output `name` is what the same version of the input has published.
+pub(super) fn is_own_output(attempt: &Attempt<'_>, name: &Path, digest: Digest) -> bool {
+    let Attempt { item, source, .. } = *attempt;
+    let beat = ask::Beat(vec![Beat {
+        found: Some(PlannedOutput {
+            name: encoded_path(name),
+            digest,
+            unchanged: false,
+        }),
+        ..Beat::new(item.id.clone(), item.epoch)
+    }]);
+    await_held(item, source, &beat, source.ask(beat.clone()))
+        .is_some_and(|it| it.own.contains(&item.id))
+}
+
 fn is_spared_input(attempt: &Attempt<'_>, to: &Path) -> bool {
-    attempt.run.spares != Spared::Nothing && attempt.source.is_input(to)
+    attempt.run.spares_inputs && attempt.source.is_input(to)
 }
 
 /// Moves an output to the directory of the results, in one step. Returns its encoded path.
@@ -94,19 +110,20 @@ pub(super) fn publish(
     attempt: &Attempt<'_>,
     member: &mut Member,
     from: &Path,
+    name: &Path,
     to: &Path,
 ) -> Result<String> {
     let output = Open::open(from)?;
     note_origin(attempt, from);
     output.sync_all()?;
 
-    let mut moved = move_to_results(attempt, from, to);
+    let mut moved = move_to_results(attempt, from, name, to);
     let is_on_other_disk =
         |error: &anyhow::Error| error.downcast_ref::<Errno>() == Some(&Errno::XDEV);
     if moved.as_ref().is_err_and(is_on_other_disk) {
         // Readers must not see half of the output.
         let part = to.with_file_name(partial_name(attempt.item));
-        moved = copy(attempt, from, &part).and_then(|()| move_to_results(attempt, &part, to));
+        moved = copy(attempt, from, &part).and_then(|()| move_to_results(attempt, &part, name, to));
         // The copy was renamed, unless there was an error.
         let _ = fs::remove_file(&part);
     }
@@ -122,13 +139,12 @@ fn copy(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<()> {
 }
 
 /// Renames an output, and replaces an existing file if that is allowed.
-fn move_to_results(attempt: &Attempt<'_>, from: &Path, to: &Path) -> Result<()> {
+fn move_to_results(attempt: &Attempt<'_>, from: &Path, name: &Path, to: &Path) -> Result<()> {
     let mut result = rename_unless_exists(from, to);
     if result == Err(Errno::EXIST) {
         // Another worker may have published the file since the outputs were checked.
-        refuse(attempt, from, to)?;
-        if !may_replace(attempt, to) {
-            // The file has the same content.
+        let has_same_content = refuse(attempt, from, name, to)?;
+        if has_same_content && !may_replace(attempt, to) {
             return Ok(());
         }
         result = rename(from, to);
@@ -188,6 +204,17 @@ fn origin(attempt: &Attempt<'_>) -> Option<String> {
 /// Name of the submitted file from which an item came.
 pub(super) fn submitted_name(item: &Item) -> &str {
     name_before_last_at(&item.root)
+}
+
+pub(super) fn sha256(path: &Path) -> io::Result<Digest> {
+    let mut file = BufReader::with_capacity(CHUNK_BYTES, Open::open(path)?);
+    let mut hasher = digest::Context::new(&digest::SHA256);
+    while let chunk @ [_, ..] = file.fill_buf()? {
+        hasher.update(chunk);
+        let length = chunk.len();
+        file.consume(length);
+    }
+    Ok(hex::encode(hasher.finish()).into())
 }
 
 /// Whether two files have the same content.

@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-use super::facts::{Ending, Facts};
-use super::request::{Call, FrontEnd};
+use super::facts::Ending;
+use super::request::Call;
 use crate::id::SubmissionName;
 
 /// How a call ends.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Conclusion {
     /// Decides the exit code.
     pub result: CallResult,
@@ -18,9 +18,10 @@ pub struct Conclusion {
 }
 
 /// The result of a call.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum CallResult {
     /// The call has done all that it was asked for.
+    #[default]
     Success,
     /// Some results are missing or not current.
     Failure,
@@ -29,9 +30,10 @@ pub enum CallResult {
 }
 
 /// A call's handling of obsolete outputs.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Pruning {
     /// The queue cannot prove that any output is obsolete.
+    #[default]
     Skip,
     /// The call names them.
     Name,
@@ -48,83 +50,78 @@ pub enum Finding {
     LostResults(u64),
     /// Results of so many inputs were outdated by a change during the call.
     OutdatedResults(u64),
+    /// Results of so many inputs are outdated, and stay because of `replace: false`.
+    KeptResults(u64),
     /// The queue does not run the pipeline of its file.
-    RejectedEdit,
+    UnusedEdit,
     /// This submission stays open, because some inputs cannot be read.
     Incomplete(SubmissionName),
 }
 
-pub(super) fn conclude(call: &Call, facts: &Facts) -> Conclusion {
-    let mut conclusion = Conclusion {
-        result: CallResult::Success,
-        findings: Vec::new(),
-        pruning: Pruning::Skip,
-    };
-    if let Some(ending) = &facts.ending {
+impl Conclusion {
+    pub(super) fn add(&mut self, finding: Finding) {
+        self.findings.push(finding);
+        if self.result == CallResult::Success {
+            self.result = CallResult::Failure;
+        }
+    }
+}
+
+impl Call {
+    /// The result of a call that has waited.
+    #[must_use]
+    pub fn conclude(&self, ending: &Ending) -> Conclusion {
+        let mut conclusion = Conclusion::default();
         if ending.dead > 0 || ending.lacks_results {
             conclusion.result = CallResult::Failure;
-        } else if call.request.front_end == FrontEnd::Each {
-            if ending.cancelled > 0 {
-                conclusion.result = CallResult::Failure;
-            }
-        } else {
-            conclusion.findings.extend(shortfall(call, facts, ending));
+        } else if let Some(finding) = self.shortfall(ending) {
+            conclusion.add(finding);
         }
 
-        if call.replaces() && call.queue.has_rejected_edit {
-            conclusion.findings.push(Finding::RejectedEdit);
-        } else if call.replaces() {
-            conclusion.pruning = match call.request.prunes {
+        if self.queue.has_unused_edit {
+            conclusion.add(Finding::UnusedEdit);
+        } else if self.replaces() {
+            conclusion.pruning = match self.request.prunes {
                 true => Pruning::Delete,
                 false => Pruning::Name,
             };
         }
-    }
-
-    if facts.is_incomplete
-        && let Some(receipt) = &facts.receipt
-    {
+        if ending.left > 0 {
+            conclusion.result = CallResult::Unfinished;
+        }
         conclusion
-            .findings
-            .push(Finding::Incomplete(receipt.run.clone()));
     }
-    if facts.ending.as_ref().is_some_and(|it| it.left > 0) {
-        conclusion.result = CallResult::Unfinished;
-    } else if facts.is_incomplete || !conclusion.findings.is_empty() {
-        conclusion.result = CallResult::Failure;
-    }
-    conclusion
-}
 
-/// Finds what other calls or edits have done to the results while this call waited.
-fn shortfall(call: &Call, facts: &Facts, ending: &Ending) -> Option<Finding> {
-    if call.joins() {
-        for (name, status) in &ending.awaited {
-            let is_cancelled = status.cancelled > 0 && (status.superseded || call.replaces());
-            if is_cancelled || (call.replaces() && status.submitted > facts.inputs as u64) {
+    /// Finds the results that do not count although the call has waited for them.
+    fn shortfall(&self, ending: &Ending) -> Option<Finding> {
+        for (name, status) in ending.awaited.iter().filter(|_| self.joins()) {
+            if status.cancelled > 0 || status.submitted > self.request.inputs as u64 {
                 return Some(Finding::OtherReduce(name.clone()));
             }
         }
-    }
 
-    let mut inputs = ending.known.iter().flat_map(|it| &it.inputs);
-    let stale = inputs.clone().filter(|it| call.is_stale(it)).count() as u64;
-    if !call.replaces() || stale == 0 {
-        None
-    } else if inputs.any(|it| it.is_lost) {
-        Some(Finding::LostResults(stale))
-    } else {
-        Some(Finding::OutdatedResults(stale))
+        let mut inputs = ending.known.iter().flat_map(|it| &it.inputs);
+        let stale = inputs
+            .clone()
+            .filter(|it| it.is_lost || it.is_outdated)
+            .count() as u64;
+        if stale == 0 {
+            None
+        } else if inputs.any(|it| it.is_lost) {
+            Some(Finding::LostResults(stale))
+        } else if self.keeps_outdated(&ending.known) {
+            Some(Finding::KeptResults(stale))
+        } else {
+            Some(Finding::OutdatedResults(stale))
+        }
     }
 }
 
 impl fmt::Display for Finding {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let stale = |count: &u64| {
+        let results_of = |count: &u64| {
             let files = if *count == 1 { "file" } else { "files" };
-            format!(
-                "the results of {count} {files} were cancelled, overwritten or outdated during this call"
-            )
+            format!("the results of {count} {files}")
         };
         match self {
             Self::OtherReduce(name) => write!(
@@ -134,17 +131,24 @@ impl fmt::Display for Finding {
             ),
             Self::LostResults(count) => write!(
                 formatter,
-                "{}; check that no two inputs have the same output, and repeat the command",
-                stale(count)
+                "{} were cancelled or overwritten during this call; check that no two inputs have the same output, and \
+                 repeat the command",
+                results_of(count)
             ),
             Self::OutdatedResults(count) => write!(
                 formatter,
-                "{}; the pipeline or a file in `deps` has changed, so repeat the command",
-                stale(count)
+                "{} were outdated during this call; the pipeline or a file in `deps` has changed, so repeat the command",
+                results_of(count)
             ),
-            Self::RejectedEdit => formatter.write_str(
-                "the outputs are those of the pipeline from before the rejected edit; correct the file, and repeat the \
-                 command",
+            Self::KeptResults(count) => write!(
+                formatter,
+                "{} are outdated, and a stage has `replace: false`; remove that key, or move the outputs away and add \
+                 --again",
+                results_of(count)
+            ),
+            Self::UnusedEdit => formatter.write_str(
+                "the outputs are those of the pipeline from before the edit; when the queue has loaded the file, repeat \
+                 the command",
             ),
             Self::Incomplete(name) => write!(
                 formatter,

@@ -1,44 +1,19 @@
-//! The facts that a front end has gathered so far.
+//! The facts that a front end gathers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::{ItemId, StageName, SubmissionName};
 use crate::item::SubmissionStatus;
-use crate::machine::{KnownItem, Overwrite, Receipt, Staleness};
-
-/// The facts of a call. Inputs are named by their positions among the inputs of the call.
-#[derive(Debug, Default)]
-pub struct Facts {
-    /// The number of inputs.
-    pub inputs: usize,
-    /// Whether inputs are missing, because they could not be read.
-    pub is_incomplete: bool,
-    /// The submissions that had some of the inputs before this call.
-    pub before: Option<Vec<KnownSubmission>>,
-    /// The names of inputs of which the interrupted submission has another version.
-    pub changed_inputs: Option<Vec<String>>,
-    /// The queue's receipt for the inputs that it has accepted.
-    pub receipt: Option<Receipt>,
-    /// The submissions that have the inputs since then.
-    pub after: Option<Vec<KnownSubmission>>,
-    /// Whether the step `Restart` was taken.
-    pub has_restarted: bool,
-    /// Whether the step `CancelOthers` was taken.
-    pub has_cancelled_others: bool,
-    /// How the wait has ended.
-    pub ending: Option<Ending>,
-}
+use crate::machine::{KnownItem, Overwrite, Staleness};
 
 /// The state of the awaited items at the end of the wait.
 #[derive(Debug, Default)]
 pub struct Ending {
     /// Items that were dead-lettered.
     pub dead: u64,
-    /// Items that were cancelled.
-    pub cancelled: u64,
     /// Items that are not finished, because the call was stopped.
     pub left: u64,
-    /// Whether unfinished work of the call's submission was cancelled.
+    /// Whether results are missing for a reason that the front end has named, such as cancelled work.
     pub lacks_results: bool,
     /// The awaited submissions that still exist.
     pub awaited: Vec<(SubmissionName, SubmissionStatus)>,
@@ -63,6 +38,10 @@ pub struct KnownSubmission {
     pub overwrites: Vec<Overwrite>,
     /// For each stage with results that do not count: one of the reasons.
     pub stale_stages: BTreeMap<StageName, Staleness>,
+    /// The stages that were changed after they had made a result.
+    pub changed_stages: BTreeSet<StageName>,
+    /// For expired inputs: the file systems of the workers that have published their outputs.
+    pub file_systems: BTreeSet<String>,
 }
 
 /// The state of an input's results. A call keeps it for each input, so it is small.
@@ -82,38 +61,16 @@ pub struct KnownInput {
     pub is_superseded: bool,
     /// Whether this call has uploaded the input again, because its blob was missing.
     pub is_restored: bool,
+    /// Whether the queue will remember the input after its items have expired.
+    pub is_remembered: bool,
+    /// For an expired input: whether the queue knows nothing about its results, because an older binary has served it.
+    pub is_unproven: bool,
+    /// For an expired input: whether the front end has found that one of its outputs was deleted.
+    pub lacks_output: bool,
     /// Why the first result does not count.
     pub staleness: Option<Staleness>,
     /// The key of the blob with the content.
     pub blob: Option<Box<str>>,
-}
-
-// === impl Facts ===
-
-impl Facts {
-    /// Notes what the queue knew about the inputs. `has_changed` says whether a watcher has submitted another version of
-    /// an input, which the queue lacks a record of if an older binary has served it.
-    pub fn note_lookup(
-        &mut self,
-        mut known: Vec<KnownSubmission>,
-        has_changed: impl Fn(usize) -> bool,
-    ) {
-        for input in known.iter_mut().flat_map(|it| &mut it.inputs) {
-            input.is_superseded |= has_changed(input.index);
-        }
-        self.before = Some(known);
-    }
-
-    /// Notes that the step `Repair` has restarted the failed inputs whose blobs were restored.
-    pub fn note_repair(&mut self) {
-        let known = self.before.iter_mut().flatten();
-        for input in known.flat_map(|it| &mut it.inputs) {
-            if input.needs_repair() {
-                input.has_failed = false;
-                input.has_ended = false;
-            }
-        }
-    }
 }
 
 // === impl KnownSubmission ===
@@ -132,6 +89,9 @@ impl KnownSubmission {
             is_lost: item.replaced + item.cancelled > 0,
             is_superseded: item.superseded,
             is_restored: false,
+            is_remembered: item.remember,
+            is_unproven: item.file_system.is_none(),
+            lacks_output: false,
             staleness: item.stale.first().map(|stale| stale.reason),
             blob: item.blob.map(Box::from),
         });
@@ -140,6 +100,13 @@ impl KnownSubmission {
         if self.overwrites.len() < Self::OVERWRITES_MAX {
             self.overwrites.extend(item.overwrite);
         }
+        self.file_systems.extend(item.file_system);
+        let changed = item
+            .stale
+            .iter()
+            .filter(|it| it.reason == Staleness::StageChanged);
+        self.changed_stages
+            .extend(changed.map(|it| it.stage.clone()));
         self.stale_stages
             .extend(item.stale.into_iter().map(|it| (it.stage, it.reason)));
     }
@@ -158,13 +125,5 @@ impl KnownSubmission {
     /// Whether the call names most inputs of the submission. The others may have changed or gone since.
     pub(super) fn is_mostly_part_of_call(&self) -> bool {
         self.inputs.len() as u64 * 2 > self.status.submitted
-    }
-}
-
-// === impl KnownInput ===
-
-impl KnownInput {
-    pub(super) fn needs_repair(&self) -> bool {
-        self.has_failed && self.is_restored
     }
 }

@@ -2,6 +2,7 @@
 
 use super::facts::{KnownInput, KnownSubmission};
 use crate::id::{Series, StageName, SubmissionName};
+use crate::machine::Staleness;
 use crate::pipeline::{Pipeline, Stage};
 
 /// The parts of a call that do not change while it runs.
@@ -13,11 +14,23 @@ pub struct Call {
     pub queue: QueueSetup,
 }
 
-/// The flags of a call.
-#[derive(Clone, Debug)]
+/// The flags of a call, and all that differs between the front ends.
+#[derive(Clone, Debug, Default)]
 pub struct CallRequest {
-    /// The command that makes the call.
-    pub front_end: FrontEnd,
+    /// The number of inputs.
+    pub inputs: usize,
+    /// Whether inputs are missing, because they could not be read.
+    pub is_incomplete: bool,
+    /// Whether these inputs are only some of the user's, such as the files that one scan of a watcher has found.
+    pub is_partial: bool,
+    /// Whether the call waits for its items. It then answers for their results, and so retries and renews them.
+    pub waits: bool,
+    /// Whether the queue has no other user, so that the call cancels what earlier calls have left.
+    pub owns_queue: bool,
+    /// Whether the queue is to remember the inputs after their items have expired.
+    pub remembers: bool,
+    /// What the ids of the inputs cover.
+    pub ids: Ids,
     /// The name that the user has chosen for the submission.
     pub chosen_name: Option<SubmissionName>,
     /// A name that no other submission has.
@@ -30,25 +43,23 @@ pub struct CallRequest {
     pub prunes: bool,
 }
 
-/// The commands that turn files into items.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum FrontEnd {
-    /// `submit`.
-    Submit,
-    /// `submit --wait`.
-    SubmitAndWait,
-    /// `submit --watch`, which makes a call for the files that one scan has found.
-    Watch,
-    /// `make`, which is the only user of its queue.
-    Make,
-    /// `run --each`, which is the only user of a queue with one stage.
-    Each,
+/// What distinguishes the versions of an input.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Ids {
+    /// Size and time. A fingerprint tells files apart that agree in both.
+    #[default]
+    Status,
+    /// The content, which needs no fingerprint.
+    Content,
+    /// Size, time and the command. No result is ever outdated, so the front end need not ask before it submits.
+    StatusAndCommand,
 }
 
 /// Which current results a call computes again.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub enum Repeat {
     /// None.
+    #[default]
     Nothing,
     /// `--again`.
     Again,
@@ -61,13 +72,13 @@ pub enum Repeat {
 pub struct QueueSetup {
     /// The pipeline in use.
     pub pipeline: Pipeline,
-    /// Whether the queue has rejected the last edit of its configuration file.
-    pub has_rejected_edit: bool,
+    /// Whether the configuration file has another pipeline, which the queue has rejected or not loaded.
+    pub has_unused_edit: bool,
 }
 
 /// Why a call submits nothing.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum CallError {
     /// No stage records which files it has written.
     #[error("nothing was submitted: --prune needs a stage with `publish` and `replace: true`")]
     NothingToPrune,
@@ -90,92 +101,113 @@ pub enum Refusal {
         /// How many inputs of the call it has.
         inputs: usize,
     },
-    /// A `reduce` would get two versions of one input.
+    /// Each call of a watcher would replace the result of a `reduce`.
     #[error(
-        "nothing was submitted: submission {interrupted} was interrupted, and {input} has changed since then, so a \
-         `reduce` stage would get both versions; to continue anyway, add `--run {interrupted}`"
+        "with --watch, the `reduce` stage {0} gets only the files that appear together, so each new file would replace \
+         a complete report with a report of that file; run `submit --wait` regularly instead, or give each report a \
+         name of its own and remove `replace: true`"
     )]
-    ChangedInput {
-        /// The submission that is still open.
-        interrupted: SubmissionName,
-        /// The name of the input.
-        input: String,
-    },
+    PartialReduce(StageName),
 }
 
 // === impl Call ===
 
 impl Call {
-    /// Whether the call waits for its items.
-    pub(super) fn waits(&self) -> bool {
-        !matches!(self.request.front_end, FrontEnd::Submit | FrontEnd::Watch)
-    }
-
     /// Whether a later version of an input overwrites the outputs of an earlier one.
     pub(super) fn replaces(&self) -> bool {
-        self.request.front_end == FrontEnd::Make || self.has_stage(Stage::replaces)
+        self.request.owns_queue || self.has_stage(Stage::replaces)
     }
 
-    /// Whether known inputs move to the submission of this call, so that its `reduce` gets them. The submissions of a
-    /// watcher have only the files that were found together.
+    /// Whether known inputs move to the submission of this call, so that its `reduce` gets them.
     pub(super) fn joins(&self) -> bool {
-        self.request.front_end != FrontEnd::Watch && self.has_stage(Stage::is_reduce)
-    }
-
-    /// Whether results from before a change of the pipeline are computed again.
-    pub(super) fn renews(&self) -> bool {
-        self.replaces() && self.waits()
+        !self.request.is_partial && self.has_stage(Stage::is_reduce)
     }
 
     /// Whether the results of this call depend on other calls, so that its items need versions.
     pub(super) fn has_versions(&self) -> bool {
-        self.replaces() || self.joins()
+        self.request.waits || self.replaces() || self.joins()
     }
 
-    pub(super) fn has_stage(&self, is_meant: fn(&Stage) -> bool) -> bool {
+    fn has_stage(&self, is_meant: fn(&Stage) -> bool) -> bool {
         self.queue.pipeline.stages.iter().any(is_meant)
     }
 
-    /// Whether the queue computes results of this input again when the call submits it.
-    pub(super) fn is_stale(&self, input: &KnownInput) -> bool {
-        self.has_versions() && (input.is_lost || (self.renews() && input.is_outdated))
+    /// Whether results from before a change of the pipeline are computed again.
+    pub(super) fn renews(&self, known: &[KnownSubmission]) -> bool {
+        self.request.waits
+            && self.request.ids != Ids::StatusAndCommand
+            && !self.keeps_outdated(known)
+    }
+
+    /// Whether renewing the outdated results would make a stage with `replace: false` publish a second time.
+    pub(super) fn keeps_outdated(&self, known: &[KnownSubmission]) -> bool {
+        let pipeline = &self.queue.pipeline;
+        let would_publish_again = |known: &KnownSubmission| {
+            if known.has_expired() {
+                return known.inputs.iter().any(|it| it.is_outdated);
+            }
+            let changed = known
+                .changed_stages
+                .iter()
+                .filter_map(|it| pipeline.position(it));
+            let mut affected = changed
+                .flat_map(|at| pipeline.stages_from(at))
+                .map(|at| &pipeline[at]);
+            affected.any(|it| {
+                it.is_write_once() && known.stale_stages.get(&it.name) != Some(&Staleness::NewStage)
+            })
+        };
+        self.request.repeat == Repeat::Nothing
+            && self.has_stage(Stage::is_write_once)
+            && known.iter().any(would_publish_again)
     }
 
     /// Whether a watcher has found a version that another one has replaced in the queue.
     pub(super) fn has_returned(&self, input: &KnownInput) -> bool {
-        self.request.front_end == FrontEnd::Watch && self.replaces() && input.is_superseded
+        self.request.is_partial && self.replaces() && input.is_superseded
     }
 
-    /// Whether this call takes responsibility for all items of an earlier submission.
-    pub(super) fn continues(&self, known: &KnownSubmission) -> bool {
-        if self.has_versions() {
-            known.is_part_of_call()
-        } else {
-            known.is_mostly_part_of_call()
+    /// Whether the front end must look for deleted outputs of expired inputs.
+    #[must_use]
+    pub fn checks_expired_outputs(&self) -> bool {
+        self.request.waits && !self.needs_all_results()
+    }
+
+    fn needs_all_results(&self) -> bool {
+        self.request.repeat != Repeat::Nothing || self.joins()
+    }
+
+    /// Whether an input whose items have expired is processed anew. The queue has nothing left to reuse.
+    pub(super) fn starts_over(&self, input: &KnownInput, renews: bool) -> bool {
+        if self.request.is_partial {
+            return self.has_returned(input);
         }
+        let is_replaced =
+            self.replaces() && (input.is_superseded || (self.request.waits && input.is_unproven));
+        self.needs_all_results()
+            || is_replaced
+            || (self.has_versions() && input.is_lost)
+            || (self.request.waits && (input.has_failed || input.lacks_output))
+            || (renews && input.is_outdated)
     }
 
-    /// The submissions whose inputs count as known. A call that may need an input's results takes an expired input for
-    /// a new one.
-    pub(super) fn counted<'a>(
-        &self,
-        known: &'a [KnownSubmission],
-    ) -> impl Iterator<Item = &'a KnownSubmission> + Clone + use<'a> {
-        let needs_results = self.request.repeat != Repeat::Nothing || self.joins() || self.renews();
-        known
-            .iter()
-            .filter(move |it| !needs_results || !it.has_expired())
-    }
-
-    /// The known inputs whose results the call leaves as they are, unless it restarts their items.
-    pub fn skipped<'a>(&self, known: &'a [KnownSubmission]) -> Vec<&'a KnownInput> {
+    pub(super) fn skipped<'a>(&self, known: &'a [KnownSubmission]) -> Vec<&'a KnownInput> {
         if self.request.repeat != Repeat::Nothing {
             return Vec::new();
         }
-        let inputs = self.counted(known).flat_map(|it| &it.inputs);
-        let is_refreshed =
-            |input: &KnownInput| self.is_stale(input) || (self.joins() && input.is_outdated);
-        inputs.filter(|input| !is_refreshed(input)).collect()
+        let renews = self.renews(known);
+        let mut skipped = Vec::new();
+        for submission in known {
+            let runs_again = |input: &KnownInput| match submission.has_expired() {
+                true => self.starts_over(input, renews),
+                false => {
+                    (self.has_versions() && input.is_lost)
+                        || ((renews || self.joins()) && input.is_outdated)
+                }
+            };
+            skipped.extend(submission.inputs.iter().filter(|it| !runs_again(it)));
+        }
+        skipped
     }
 
     /// The stage that `--from` names.
@@ -186,14 +218,30 @@ impl Call {
         }
     }
 
-    pub(super) fn ensure_supported(&self) -> Result<(), Refusal> {
+    /// Compares the request with the pipeline.
+    ///
+    /// # Errors
+    /// The pipeline cannot do what the call asks for.
+    pub fn ensure_supported(&self) -> Result<(), CallError> {
         if self.request.prunes && !self.replaces() {
-            return Err(Refusal::NothingToPrune);
+            return Err(CallError::NothingToPrune);
         }
 
         let pipeline = &self.queue.pipeline;
+        for (at, stage) in pipeline
+            .iter()
+            .filter(|(_, it)| it.is_reduce() && self.request.is_partial)
+        {
+            if pipeline
+                .stages_from(at)
+                .into_iter()
+                .any(|later| pipeline[later].replaces())
+            {
+                return Err(CallError::PartialReduce(stage.name.clone()));
+            }
+        }
         match self.first_repeated_stage() {
-            Some(name) if pipeline.position(name).is_none() => Err(Refusal::UnknownStage {
+            Some(name) if pipeline.position(name).is_none() => Err(CallError::UnknownStage {
                 name: name.clone(),
                 stages: pipeline
                     .stages

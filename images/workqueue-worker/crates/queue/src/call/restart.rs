@@ -3,8 +3,8 @@
 //! The queue itself recomputes results that are outdated or overwritten. Only the front end sees that a published file
 //! was deleted.
 
-use super::facts::{Facts, KnownSubmission};
-use super::request::{Call, FrontEnd, Repeat};
+use super::facts::KnownSubmission;
+use super::request::{Call, Ids, Repeat};
 use super::waiting::Awaited;
 use crate::id::SubmissionName;
 use crate::item::{Item, State};
@@ -20,6 +20,7 @@ pub struct Restart {
     pub submissions: Vec<SubmissionName>,
     /// The submissions that have these items. `None` if the call is the only user of its queue.
     holders: Option<Vec<SubmissionName>>,
+    retries: bool,
     repeats_all: bool,
 }
 
@@ -35,19 +36,16 @@ pub enum Reason {
 }
 
 impl Restart {
-    pub(super) fn of_all_inputs(
-        call: &Call,
-        facts: &Facts,
-        after: &[KnownSubmission],
-        awaited: &Awaited,
-    ) -> Self {
+    pub(super) fn of_all_inputs(call: &Call, after: &[KnownSubmission], awaited: &Awaited) -> Self {
         let with_items = after.iter().filter(|it| !it.has_expired());
-        let is_shared = call.request.front_end != FrontEnd::Make;
+        let request = &call.request;
         Self {
-            inputs: (0..facts.inputs).collect(),
+            inputs: (0..request.inputs).collect(),
             submissions: awaited.submissions.clone(),
-            holders: is_shared.then(|| with_items.map(|it| it.name.clone()).collect()),
-            repeats_all: false,
+            holders: (!request.owns_queue).then(|| with_items.map(|it| it.name.clone()).collect()),
+            retries: true,
+            // Only a call that has asked for its inputs can tell the queue which ones to repeat.
+            repeats_all: request.repeat == Repeat::Again && request.ids == Ids::StatusAndCommand,
         }
     }
 
@@ -66,37 +64,30 @@ impl Restart {
             inputs,
             submissions: Vec::new(),
             holders: Some(holders),
+            retries: false,
             repeats_all: false,
         })
     }
 
-    pub(super) fn for_each(call: &Call, facts: &Facts) -> Self {
-        Self {
-            inputs: (0..facts.inputs).collect(),
-            submissions: Vec::new(),
-            holders: None,
-            repeats_all: call.request.repeat == Repeat::Again,
-        }
-    }
-
-    /// The lists in which a stage can have items to restart. `has_directory` says whether the stage replaces files in a
-    /// directory. A queue with other users keeps its dead-lettered items until one of them retries those.
+    /// The lists in which a stage can have items to restart. `has_directory` says whether the stage restores files in a
+    /// directory.
     #[must_use]
     pub fn lists(&self, stage: &Stage, has_directory: bool) -> Vec<Choice> {
-        let list = |state, submission: Option<&SubmissionName>| Choice {
-            stage: Some(stage.name.clone()),
-            state: Some(state),
-            run: submission.cloned(),
-            ..Choice::default()
+        let submissions = match &self.holders {
+            Some(names) => names.iter().cloned().map(Some).collect(),
+            None => vec![None],
         };
-        match &self.holders {
-            None if has_directory => vec![list(State::Dead, None), list(State::Done, None)],
-            None => vec![list(State::Dead, None)],
-            Some(names) if has_directory => {
-                names.iter().map(|it| list(State::Done, Some(it))).collect()
-            }
-            Some(_) => Vec::new(),
+        let states = [(State::Dead, self.retries), (State::Done, has_directory)];
+        let mut lists = Vec::new();
+        for (state, _) in states.into_iter().filter(|(_, is_examined)| *is_examined) {
+            lists.extend(submissions.iter().map(|run| Choice {
+                stage: Some(stage.name.clone()),
+                state: Some(state),
+                run: run.clone(),
+                ..Choice::default()
+            }));
         }
+        lists
     }
 
     /// Why an item of these lists runs again. `lacks_output` looks at the files of an item that is done.

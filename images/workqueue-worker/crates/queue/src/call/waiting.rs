@@ -1,6 +1,6 @@
 //! Decides which items a call waits for.
 
-use super::facts::{Facts, KnownSubmission};
+use super::facts::KnownSubmission;
 use super::request::Call;
 use crate::id::SubmissionName;
 
@@ -16,22 +16,21 @@ pub struct Awaited {
 }
 
 impl Awaited {
-    pub(super) fn of(
-        call: &Call,
-        facts: &Facts,
-        own: &SubmissionName,
-        after: &[KnownSubmission],
-    ) -> Self {
+    pub(super) fn of(call: &Call, own: &SubmissionName, after: &[KnownSubmission]) -> Self {
         let mut awaited = Self {
             submissions: vec![own.clone()],
             inputs: Vec::new(),
-            is_incomplete: facts.is_incomplete,
+            is_incomplete: call.request.is_incomplete,
         };
         for known in after {
-            if known.name == *own || known.has_expired() {
+            if known.name == *own {
                 continue;
             }
-            if call.continues(known) && !known.status.open {
+            if known.has_expired() {
+                // Later stages can outlast the submitted item.
+                let unfinished = known.inputs.iter().filter(|it| !it.has_ended);
+                awaited.inputs.extend(unfinished.map(|it| it.index));
+            } else if known.is_part_of_call() && !known.status.open {
                 awaited.submissions.push(known.name.clone());
             } else {
                 awaited

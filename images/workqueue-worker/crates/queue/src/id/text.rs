@@ -126,3 +126,11 @@ impl Series {
         format!("{hash:016x}").into()
     }
 }
+
+impl WorkerName {
+    /// The end of the name, which identifies the worker's root file system.
+    #[must_use]
+    pub fn file_system(&self) -> &str {
+        self.rsplit('-').next().unwrap_or(self)
+    }
+}

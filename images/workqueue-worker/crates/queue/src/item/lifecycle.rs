@@ -103,6 +103,7 @@ impl Item {
             id: self.id.clone(),
             files: self.files.clone(),
             parts: self.parts.clone(),
+            remember: self.remember,
             fingerprint: self.fingerprint.clone(),
             ..self.follower()
         }

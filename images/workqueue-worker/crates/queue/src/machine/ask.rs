@@ -94,6 +94,8 @@ requests! {
     ForgetReplaced(retention: Duration) -> Changed;
     /// Removes the submitted items with these ids, and their results.
     ForgetInputs(ids: Vec<ItemId>) -> Changed;
+    /// Makes room by forgetting so many of the inputs that are remembered beyond their items, from the oldest on.
+    Evict(count: usize) -> Changed;
     /// Tells the queue the content of the stages' `deps`. Results for other content are outdated.
     SetDeps(digests: crate::pipeline::DepDigests) -> Changed;
     /// Returns the keys of all blobs that an item needs.

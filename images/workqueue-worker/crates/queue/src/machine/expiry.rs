@@ -11,8 +11,8 @@ use super::collecting::group::{GroupId, remove_group};
 use super::message::{Changed, Reply};
 use super::reruns::cache::ReduceCache;
 use super::reruns::versions::Versions;
-use super::reruns::{expired_sources, superseded};
-use super::store::{each, key, remembered, remove_each};
+use super::reruns::{expired_inputs, expired_sources, superseded};
+use super::store::{each, key, remove_each};
 use super::view::View;
 use crate::id::{ItemId, SubmissionName};
 use crate::item::{Content, File, Group, Item, State, SubmissionStatus};
@@ -42,7 +42,8 @@ pub(super) fn forget_old(transaction: &mut Transaction<'_>, retention: Duration)
 
     // These steps read all records of their kinds, so only the last request takes them.
     if removed < FORGOTTEN_MAX {
-        remembered::forget_unused(transaction.records, transaction.now)?;
+        let seen_by = transaction.now - transaction.layout.pipeline.input_retention();
+        expired_inputs::forget_oldest(transaction, seen_by, usize::MAX)?;
         superseded::forget_unknown(transaction.records)?;
         forget_old_submissions(transaction, before)?;
         forget_orphaned_groups(transaction)?;
@@ -86,6 +87,7 @@ fn forget_rerun_records(transaction: &mut Transaction<'_>, before: WallMs) -> Re
     }
 
     transaction.publications().forget_old(unused_before)?;
+    transaction.publications().forget_old_own_outputs(before)?;
     transaction.publications().forget_old_paths(before)?;
     Versions::new(transaction.records).forget_old(unused_before, |records, id| {
         let view = View {
@@ -122,6 +124,7 @@ fn forget_old_items(
             joins.retain(|join| join.scope == item.id.as_str());
             if forget_groups(transaction.records, &joins)? {
                 remember_source(transaction, &item, before)?;
+                expired_inputs::note_expiry(transaction, &item)?;
                 transaction.forget(stage, &item)?;
                 removed += 1;
             }

@@ -5,7 +5,7 @@ mod shapes;
 mod stage_table;
 mod staleness;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
@@ -17,7 +17,8 @@ use super::store::key::StageNumber;
 use super::store::summary::Summary;
 use crate::id::{self, ItemId, StageName};
 use crate::item::Item;
-use crate::pipeline::{DepDigests, Kind, Pipeline, Scope, StagePosition};
+use crate::name::hash;
+use crate::pipeline::{DepDigests, Kind, Pipeline, Scope, Stage, StagePosition};
 use crate::records::Records;
 
 /// The pipeline with all that the queue derives from it. A transaction cannot change its layout.
@@ -144,14 +145,32 @@ impl Layout {
         (stage.run.is_some() && !item.partial && item.id != id).then_some(id)
     }
 
-    /// Where an item publishes, if it may overwrite files there.
+    /// Where an item publishes, if it does.
+    pub(super) fn publish_directory(&self, item: &Item) -> Option<&str> {
+        self.directory_if(item, |_| true)
+    }
+
+    /// Where an item publishes, if its stage has `replace: true`.
     pub(super) fn replace_directory(&self, item: &Item) -> Option<&str> {
+        self.directory_if(item, Stage::replaces)
+    }
+
+    /// Where an item publishes, unless its stage has `replace: false`.
+    pub(super) fn restore_directory(&self, item: &Item) -> Option<&str> {
+        self.directory_if(item, Stage::restores)
+    }
+
+    fn directory_if(&self, item: &Item, is_meant: fn(&Stage) -> bool) -> Option<&str> {
         let stage = &self.pipeline[self.stage_of(item)?];
-        let may_overwrite = stage.replaces() && !item.partial && self.collector_of(item).is_none();
-        if may_overwrite {
-            stage.destination()
-        } else {
-            None
-        }
+        let directory = stage.destination()?;
+        (is_meant(stage) && !item.partial && self.collector_of(item).is_none()).then_some(directory)
+    }
+
+    /// A hash of all commands and routes. It is stored, so its text must not change.
+    pub(super) fn checksum(&self) -> u64 {
+        let stages: BTreeMap<_, _> = (self.pipeline.iter())
+            .map(|(at, it)| (&it.name, (self.stages.version(at), &it.kind, &it.needs)))
+            .collect();
+        hash(&serde_json::to_string(&stages).unwrap_or_default())
     }
 }

@@ -138,6 +138,9 @@ pub struct Held {
     /// One value for each item of the request, in the same order. `false`: the lease has expired or the
     /// item was cancelled, so the worker must stop.
     pub held: Vec<bool>,
+    /// The items that may overwrite the file which their heartbeat has `found`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub own: Vec<ItemId>,
 }
 
 /// Number of items or stages that were changed.
@@ -238,8 +241,15 @@ pub struct Known {
 pub struct KnownItem {
     /// Id of the submitted item.
     pub id: ItemId,
-    /// Name of the submission to which the item belongs.
+    /// Name of the submission to which the item belongs. Empty if the item has expired, and is only remembered.
     pub run: SubmissionName,
+    /// Whether the item has `remember`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub remember: bool,
+    /// For an item that has expired: the end of the name of a worker that has published for it, or an empty text.
+    /// Missing if the queue knows nothing about the item's results.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file_system: Option<String>,
     /// Items that are not finished.
     pub left: u64,
     /// Items that are done.
@@ -324,7 +334,7 @@ pub struct Submitted {
     #[serde(default)]
     pub ttl_ms: u64,
     /// Whether the queue remembers the id after it has removed the finished item, so that the item is
-    /// not processed twice.
+    /// not processed twice. A remembered id that is submitted without this member is processed, and remembered again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remember: bool,
     /// Which results are made again if the queue knows the item. Without a value, none.
@@ -427,9 +437,13 @@ pub struct Beat {
     /// Progress in the command's own words. `status` shows it.
     #[serde(default)]
     pub progress: String,
-    /// The files that the worker will publish if it still has the item. For stages with `replace: true`.
+    /// The files that the worker will publish if it still has the item.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub publishes: Vec<PlannedOutput>,
+    /// For a stage without `replace`: a file that is in the place of an output. The response says whether it is the
+    /// unedited output of the same input.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub found: Option<PlannedOutput>,
     /// Before the worker publishes to a directory: whether that directory is deleted with the worker's container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ephemeral: Option<bool>,
@@ -478,6 +492,24 @@ pub(super) fn unknown_stage_message<'a>(
 ) -> String {
     let stages = stages.collect::<Vec<_>>().join(", ");
     format!("there is no stage {name}; choose from {stages}")
+}
+
+// === impl Beat ===
+
+impl Beat {
+    /// A heartbeat that only renews this lease.
+    #[must_use]
+    pub fn new(id: ItemId, epoch: Epoch) -> Self {
+        Self {
+            id,
+            epoch,
+            progress: String::new(),
+            publishes: Vec::new(),
+            found: None,
+            ephemeral: None,
+            has_read_inputs: false,
+        }
+    }
 }
 
 // === impl Claim ===

@@ -1,15 +1,15 @@
 //! Publications: decides whether an output may overwrite a file, and records who has written each path.
 //!
-//! In a stage with `replace: true`, a worker *announces* the names and digests of its outputs in a heartbeat. If it
-//! still has the lease after that heartbeat, it writes the files, and its report *confirms* them. Without `replace`,
-//! the queue decides nothing and only records the paths: the worker itself refuses to overwrite files. The worker of
-//! `run --each` announces nothing while its queue has no other worker, input or version.
+//! A worker *announces* the names and digests of its outputs in a heartbeat. If it still has the lease after that
+//! heartbeat, it writes the files, and its report *confirms* them. Without `replace: true`, the worker refuses to
+//! overwrite any file but those of [`own_outputs`]. The worker of `run --each` announces nothing while its queue has no
+//! other worker, input or version.
 //!
 //! # Invariants
 //!
-//! - An earlier version never changes a file that a later version from the same source has published last. "Later"
-//!   means submitted later, not finished later, and submitting a known version again makes it the latest. [`Rank`] has
-//!   the rule, also for a `reduce`.
+//! - With `replace: true`, an earlier version never changes a file that a later version from the same source has
+//!   published last. "Later" means submitted later, not finished later, and submitting a known version again makes it
+//!   the latest. [`Rank`] has the rule, also for a `reduce`.
 //! - Results from different sources, or without a `version`, have no order: the last one to publish wins.
 //! - The content of a path does not change while another item that has announced it still has that lease.
 //! - An output with the recorded digest changes nothing. Such an output is always allowed, and makes no result stale.
@@ -21,6 +21,7 @@ mod earlier_outputs;
 mod output_paths;
 pub(super) mod overwrites;
 mod overwritten_inputs;
+mod own_outputs;
 pub(super) mod variant;
 
 use std::collections::BTreeMap;
@@ -54,7 +55,7 @@ pub(super) struct Publications<'a> {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[must_use]
 pub(super) enum Decision {
-    /// The item overwrites nothing, so it needs no permission.
+    /// The item publishes nothing, so it needs no permission.
     Untracked,
     /// The worker may write the files. The item must keep `sequence` as its `publication`.
     Publish { sequence: u64 },
@@ -122,9 +123,11 @@ impl<'a> Publications<'a> {
         if outputs.is_empty() {
             return Ok(Decision::Untracked);
         }
-        let Some(directory) = self.layout.replace_directory(item) else {
+        let Some(directory) = self.layout.publish_directory(item) else {
             return Ok(Decision::Untracked);
         };
+        // Otherwise the worker has found the path free, and each version delivers a result of its own.
+        let is_ordered = self.layout.replace_directory(item).is_some();
         let rank = self.rank_of(item)?;
         let sequence = self.summary.next_sequence();
 
@@ -136,7 +139,7 @@ impl<'a> Publications<'a> {
                 .map_or(!output.unchanged, |it| it.digest != output.digest);
             let previous = previous.unwrap_or_default();
             let is_older = rank.precedes(previous.origin.as_ref());
-            if changes && is_older {
+            if changes && is_older && is_ordered {
                 return Ok(Decision::Superseded);
             }
             let mut other_writers = previous.other_writers;
@@ -174,8 +177,8 @@ impl<'a> Publications<'a> {
         change_times: &BTreeMap<String, WallMs>,
         was_announced: bool,
     ) -> Result<()> {
-        let Some(directory) = self.layout.replace_directory(item) else {
-            return self.record_paths(item, files);
+        let Some(directory) = self.layout.publish_directory(item) else {
+            return Ok(());
         };
         item.published = files.iter().map(|file| file.name.clone()).collect();
 
@@ -189,6 +192,7 @@ impl<'a> Publications<'a> {
                 }
             }
         }
+        self.record_own_outputs(item, directory)?;
         self.record_outputs(item, directory, files, change_times)
     }
 

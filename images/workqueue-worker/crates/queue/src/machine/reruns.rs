@@ -15,11 +15,13 @@
 //! - A `reduce` cannot fire while a request is replaying its inputs ([`replay`]).
 //! - A later call overtakes each submission that has one of its inputs, even if that item has expired
 //!   ([`expired_sources`]).
+//! - An input that is remembered beyond its items is reported as stale in the same cases as before ([`expired_inputs`]).
 //! - Losing the [`cache`] costs time, but changes no result.
 
 mod adoption;
 pub(super) mod cache;
 mod current;
+pub(super) mod expired_inputs;
 pub(super) mod expired_sources;
 pub(super) mod inheritance;
 pub(super) mod known;

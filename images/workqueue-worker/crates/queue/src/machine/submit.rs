@@ -7,12 +7,13 @@ use timestamps::WallMs;
 
 use super::Transaction;
 use super::message::{Again, Receipt, Reply, Submission, Submitted};
+use super::reruns::expired_inputs::start_over;
 use super::reruns::inheritance::Inheritance;
 use super::reruns::requeue::{make_again, why_not_renewable};
 use super::reruns::submitting::Submitting;
 use super::reruns::versions::Versions;
 use super::store::key;
-use super::store::remembered::is_remembered;
+use super::store::remembered;
 use super::view::View;
 use crate::id::{ID_BYTES_MAX, SubmissionName};
 use crate::item::{Content, File, Item};
@@ -56,6 +57,26 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
     let mut last = Item::for_submission(&name);
     let may_inherit = submission.items.iter().all(allows_inheritance);
     for mut submitted in submission.items {
+        if transaction
+            .records
+            .get(&key::item(&submitted.id))?
+            .is_none()
+        {
+            let retention = transaction.layout.pipeline.input_retention();
+            if submitted.remember
+                && remembered::renew(
+                    transaction.records,
+                    transaction.now,
+                    retention,
+                    &submitted.id,
+                )?
+            {
+                receipt.known += 1;
+                continue;
+            }
+            submitted.remember |= start_over(transaction, &submitted.id)?;
+        }
+
         let rerun = call.rerun_for(transaction, &submitted)?;
         let version = submitted.version.take();
         let mut item = fresh(submitted, &name, transaction.now);
@@ -79,15 +100,13 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
             if !rerun.forced.is_empty() {
                 call.repeat_results_of_submission(transaction, &item.id, &rerun.forced)?;
             }
-        } else if item.remember && is_remembered(transaction.records, transaction.now, &item.id)? {
-            receipt.known += 1;
         } else {
             receipt.new += 1;
+            if let Some(run) = transaction.submission(&name)? {
+                run.add_input(&item.id);
+            }
             transaction.enter_all(&item)?;
         }
-    }
-    if let Some(run) = transaction.submission(&name)? {
-        run.submitted += receipt.new;
     }
     for held in call.held.values() {
         transaction.release_reduces(held)?;
@@ -143,7 +162,12 @@ fn why_refused(
         return Ok(Some(view.layout.unknown_stage(stage)));
     }
     let joins = submitted.version.as_ref().is_some_and(|it| it.joins);
+    let repeats = submitted.again.is_some() || submitted.again_from.is_some();
     let item = view.item(&submitted.id)?;
+    let is_only_marked = submitted.remember && submitted.version.is_none() && !repeats;
+    if item.is_none() && is_only_marked && remembered::is_remembered(view.records, &submitted.id)? {
+        return Ok(None);
+    }
     let is_added = item
         .as_ref()
         .is_none_or(|item| joins && !item.belongs_to(run));
@@ -155,8 +179,7 @@ fn why_refused(
 
     // Clients leave out the content of the items that the queue knows.
     let lacks_content = |file: &File| file.size > 0 && file.content == Content::default();
-    let repeats = submitted.again.is_some() || submitted.again_from.is_some();
-    let may_be_known = submitted.version.is_some() || repeats;
+    let may_be_known = submitted.version.is_some() || submitted.remember || repeats;
     match item {
         Some(item) if repeats && !is_added => why_not_renewable(view, &item),
         None if may_be_known && submitted.files.iter().any(lacks_content) => Ok(Some(format!(

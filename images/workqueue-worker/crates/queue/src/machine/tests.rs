@@ -8,6 +8,7 @@ mod front_ends;
 mod order;
 mod random_edits;
 mod rare_edits;
+mod remembered;
 mod replies;
 mod requeue;
 mod script;
@@ -95,7 +96,11 @@ impl Bench {
 
     pub(super) fn report(&mut self, item: &Item, outcome: Outcome) -> bool {
         let report = Report::new(item, outcome);
-        self.ask(Request::Report(vec![report])) == Reply::Held(Held { held: vec![true] })
+        self.ask(Request::Report(vec![report]))
+            == Reply::Held(Held {
+                held: vec![true],
+                own: Vec::new(),
+            })
     }
 
     pub(super) fn done(&mut self, item: &Item, outputs: &[&str]) -> bool {

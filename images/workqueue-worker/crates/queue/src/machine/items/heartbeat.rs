@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::leases::Lease;
 use crate::id::ItemId;
 use crate::machine::Transaction;
-use crate::machine::message::{Beat, PlannedOutput};
+use crate::machine::message::{Beat, Held, PlannedOutput};
 use crate::machine::publications::{Decision, Publications};
 
 /// Delay for an item whose output path another worker is still writing.
@@ -15,8 +15,9 @@ const BUSY_PATH_DELAY: Duration = Duration::from_secs(1);
 
 impl Transaction<'_> {
     /// Returns for each heartbeat whether its worker still has the item. Only then may the worker publish.
-    pub(crate) fn beat(&mut self, beats: Vec<Beat>) -> Result<Vec<bool>> {
+    pub(crate) fn beat(&mut self, beats: Vec<Beat>) -> Result<Held> {
         let mut held = Vec::with_capacity(beats.len());
+        let mut own = Vec::new();
         for beat in beats {
             if let Some(mut lease) = self.leases.take(&beat.id, beat.epoch) {
                 self.fleet.note_beat(&lease.item.worker, self.now);
@@ -26,6 +27,11 @@ impl Transaction<'_> {
                     self.failed(lease.stage, lease.item, failure)?;
                     held.push(false);
                     continue;
+                }
+                if let Some(found) = &beat.found
+                    && self.publications().is_own_output(&lease.item, found)?
+                {
+                    own.push(beat.id.clone());
                 }
                 lease.progress = beat.progress;
                 if let Some(is_ephemeral) = beat.ephemeral {
@@ -41,7 +47,7 @@ impl Transaction<'_> {
             }
             held.push(self.leases.item(&beat.id, beat.epoch).is_some());
         }
-        Ok(held)
+        Ok(Held { held, own })
     }
 
     /// Lets a leased item publish its outputs, or takes the lease away if it must not.

@@ -8,7 +8,6 @@ use crate::item::{Item, State};
 use crate::machine::Transaction;
 use crate::machine::collecting::group::{GroupId, remove_group};
 use crate::machine::store::key;
-use crate::machine::store::remembered::remember;
 use crate::pipeline::{OnDead, StagePosition};
 
 impl Transaction<'_> {
@@ -127,7 +126,6 @@ impl Transaction<'_> {
             self.causes.remove(number, item);
         }
         self.fleet.forget_item(item);
-        remember(self.records, self.now, item)?;
         self.summary.forget_unrouted(item);
         self.records
             .remove(&key::index(self.layout.number(stage), item))?;

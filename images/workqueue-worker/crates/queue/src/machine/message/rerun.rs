@@ -44,7 +44,7 @@ pub enum Staleness {
     Unfinished,
 }
 
-/// A query for the files that stages with `replace: true` have published in directories.
+/// A query for the files that stages have published in directories.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublishedQuery {
@@ -60,7 +60,7 @@ pub struct PublishedQuery {
     /// At most 1000 paths. The response has those that any stage has published, each with its last `digest`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<OutputPath>,
-    /// Whether the queue remembers the published ones among `files` for 90 days, regardless of its retention.
+    /// Whether the queue remembers the published ones among `files` for `retention.inputs`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remember: bool,
 }
@@ -118,7 +118,7 @@ pub struct PublishedFile {
     )]
     #[schemars(with = "Option<u64>")]
     pub changed_at: Option<WallMs>,
-    /// The requested item for whose input the file is left over. Empty after a `reduce`.
+    /// The requested item for whose input the file is left over, or that has expired. Empty after a `reduce`.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub input: ItemId,
     /// The submitted item for which the file was written. Empty after a `reduce`.

@@ -114,7 +114,7 @@ impl Publications<'_> {
     pub(crate) fn current_outputs(&self, items: &[Item]) -> Vec<PublishedFile> {
         let mut files = Vec::new();
         for item in items {
-            if let Some(directory) = self.layout.replace_directory(item) {
+            if let Some(directory) = self.layout.publish_directory(item) {
                 files.extend(item.published_names().map(|name| PublishedFile {
                     directory: directory.to_owned(),
                     name: name.clone(),

@@ -4,45 +4,64 @@ use anyhow::Result;
 use timestamps::WallMs;
 
 use super::{Publication, Publications};
-use crate::item::{File, Item};
 use crate::machine::message::{OutputPath, PublishedFile, PublishedQuery};
-use crate::machine::store::remembered::{DAY, UNUSED_MAX};
+use crate::machine::store::remembered::DAY;
 use crate::machine::store::{key, remove_each};
+use crate::records::Records;
 
-impl Publications<'_> {
-    /// Records the outputs of a stage without `replace`. Other stages have a [`Publication`] for each path.
-    pub(super) fn record_paths(&mut self, item: &Item, files: &[File]) -> Result<()> {
-        let run = self
-            .layout
-            .stage_of(item)
-            .and_then(|at| self.layout.pipeline[at].run.as_ref());
-        let run = run.filter(|run| run.bucket.is_none() && !item.partial);
-        let Some(directory) = run.and_then(|run| run.publish.as_ref()) else {
-            return Ok(());
-        };
-        for file in files {
-            self.records.put(
-                &key::output_path(directory, &file.name),
-                &self.now.ticks().to_be_bytes(),
-            )?;
+/// The last content at a path. This record is much smaller than a [`Publication`], and can be kept for longer.
+#[derive(Clone, Copy, Default)]
+pub(super) struct PathRecord {
+    /// The time from which the retention of the record counts.
+    pub(super) kept_from: WallMs,
+    /// A hash of the digest. 0 in the records of older binaries.
+    pub(super) content: u64,
+}
+
+impl PathRecord {
+    pub(super) fn parse(value: &[u8]) -> Self {
+        Self {
+            kept_from: key::read_time(value.get(..8).unwrap_or_default()),
+            content: key::read_number(value.get(8..16).unwrap_or_default()),
         }
-        Ok(())
     }
 
+    pub(super) fn to_bytes(self) -> Vec<u8> {
+        [self.kept_from.ticks(), self.content]
+            .map(u64::to_be_bytes)
+            .concat()
+    }
+
+    pub(super) fn read(records: &dyn Records, directory: &str, name: &str) -> Result<Option<Self>> {
+        let value = records.get(&key::output_path(directory, name))?;
+        Ok(value.as_deref().map(Self::parse))
+    }
+
+    pub(super) fn write(
+        self,
+        records: &mut dyn Records,
+        directory: &str,
+        name: &str,
+    ) -> Result<()> {
+        records.put(&key::output_path(directory, name), &self.to_bytes())
+    }
+}
+
+impl Publications<'_> {
     /// Returns the files of `query` that the queue has recorded as outputs.
     pub(crate) fn recorded_files(&mut self, query: &PublishedQuery) -> Result<Vec<PublishedFile>> {
         let mut recorded = Vec::new();
         for OutputPath { directory, name } in &query.files {
             let last = Publication::read(self.records, directory, name)?;
-            let key = key::output_path(directory, name);
-            let kept_until = self.records.get(&key)?.map(|it| key::read_time(&it));
-            if last.is_none() && kept_until.is_none() {
+            let record = PathRecord::read(self.records, directory, name)?;
+            if last.is_none() && record.is_none() {
                 continue;
             }
 
-            let until = self.now + UNUSED_MAX;
-            if query.remember && kept_until.is_none_or(|it| it + DAY < until) {
-                self.records.put(&key, &until.ticks().to_be_bytes())?;
+            let kept_from = self.now + self.layout.pipeline.input_retention();
+            if query.remember && record.is_none_or(|it| it.kept_from + DAY < kept_from) {
+                let content = record.unwrap_or_default().content;
+                PathRecord { kept_from, content }.write(self.records, directory, name)?;
             }
             recorded.push(PublishedFile {
                 directory: directory.clone(),
@@ -56,7 +75,7 @@ impl Publications<'_> {
 
     pub(crate) fn forget_old_paths(&mut self, before: WallMs) -> Result<()> {
         remove_each(self.records, key::OUTPUT_PATH, |_, value| {
-            Ok(key::read_time(value) < before)
+            Ok(PathRecord::parse(value).kept_from < before)
         })
     }
 }

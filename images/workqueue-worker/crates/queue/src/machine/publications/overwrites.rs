@@ -15,16 +15,16 @@ const SIBLINGS_MAX: usize = 256;
 
 /// Whether another item may have overwritten a file that this one has published.
 pub(crate) fn is_overwritten(view: View<'_>, item: &Item) -> Result<bool> {
-    if item.state != State::Done || view.layout.replace_directory(item).is_none() {
+    if item.state != State::Done || view.layout.restore_directory(item).is_none() {
         return Ok(false);
     }
-    Ok(overwrite_of(view, item)?.is_some()
-        || (item.publication == 0 && has_later_sibling(view, item)?))
+    let is_unrecorded = item.publication == 0 && view.layout.replace_directory(item).is_some();
+    Ok(overwrite_of(view, item)?.is_some() || (is_unrecorded && has_later_sibling(view, item)?))
 }
 
 /// The first published file of a finished item that has got other content since.
 pub(crate) fn overwrite_of(view: View<'_>, item: &Item) -> Result<Option<Overwrite>> {
-    let Some(directory) = view.layout.replace_directory(item) else {
+    let Some(directory) = view.layout.restore_directory(item) else {
         return Ok(None);
     };
     for name in item.published_names() {

@@ -7,6 +7,7 @@ use std::collections::btree_map::Entry;
 
 use anyhow::Result;
 
+use super::expired_inputs::start_over;
 use crate::id::{ItemId, SubmissionName};
 use crate::item::{Item, State};
 use crate::machine::Transaction;
@@ -97,6 +98,7 @@ pub(super) fn remove_items(
         return Ok(());
     }
 
+    start_over(transaction, root)?;
     for number in transaction.summary.stage_numbers() {
         remove_group(transaction.records, number, root)?;
     }

@@ -61,7 +61,7 @@ impl Submitting {
         }
 
         let Some(mut root) = transaction.view().item(&item.id)? else {
-            if transaction.layout.stages.len() > 1 && !item.remember {
+            if transaction.layout.stages.len() > 1 {
                 // Followers expire later than their submitted item, and would be taken for the new ones.
                 remove_family(transaction, &item.id, &self.run)?;
             }
@@ -71,7 +71,7 @@ impl Submitting {
         let renews = version.renews || version.joins;
         if self.is_open && !root.belongs_to(&self.run) && version.joins {
             if let Some(run) = transaction.submission(&self.run)? {
-                run.submitted += 1;
+                run.add_input(&root.id);
             }
             if !adopt_family(transaction, &root, item, &mut self.parts)? {
                 self.inheritance = Inheritance::default();

@@ -33,11 +33,7 @@ pub(crate) fn known(transaction: &mut Transaction<'_>, ids: &[ItemId]) -> Result
     let mut submission_results: BTreeMap<SubmissionName, KnownItem> = BTreeMap::new();
     for id in ids {
         let Some(item) = transaction.view().item(id)? else {
-            submitted.extend(remembered::progress(
-                transaction.records,
-                transaction.now,
-                id,
-            )?);
+            submitted.extend(expired_progress(transaction, id)?);
             continue;
         };
         if !submission_results.contains_key(&item.run) {
@@ -69,6 +65,7 @@ pub(crate) fn known(transaction: &mut Transaction<'_>, ids: &[ItemId]) -> Result
             replaced: own.replaced + results.replaced,
             id: item.id,
             run: item.run,
+            remember: item.remember,
             fingerprint: item.fingerprint,
             ..own
         });
@@ -87,6 +84,29 @@ pub(crate) fn known(transaction: &mut Transaction<'_>, ids: &[ItemId]) -> Result
         reads_deps: false,
         unused_edit: None,
     }))
+}
+
+/// The progress of an input whose submitted item has expired, if the queue remembers it.
+fn expired_progress(transaction: &mut Transaction<'_>, id: &ItemId) -> Result<Option<KnownItem>> {
+    let layout = transaction.layout;
+    let retention = layout.pipeline.input_retention();
+    if !remembered::renew(transaction.records, transaction.now, retention, id)? {
+        return Ok(None);
+    }
+
+    let followers = transaction.view().followers_of(id, id)?;
+    let mut known = progress_of(transaction.view(), &followers, &BTreeSet::new())?;
+    known.id = id.clone();
+    known.remember = true;
+    known.done += 1;
+    if let Some(results) = remembered::results(transaction.records, id)? {
+        let is_lost = results.is_lost || transaction.publications().has_lost_output(id)?;
+        known.replaced += u64::from(is_lost);
+        known.outdated += u64::from(results.pipeline != Some(layout.checksum()));
+        known.fingerprint = results.fingerprint;
+        known.file_system = Some(results.file_system);
+    }
+    Ok(Some(known))
 }
 
 fn progress_of(

@@ -27,6 +27,9 @@ pub(crate) fn published(
     let mut needed = BTreeSet::new();
     for id in &query.ids {
         let Some(root) = transaction.view().item(id)? else {
+            if query.current {
+                published.extend(transaction.publications().outputs_of_expired(id)?);
+            }
             continue;
         };
         let family = transaction.view().family_of(id, Some(root.clone()))?;

@@ -61,7 +61,7 @@ impl Submitting {
         let changed = changed_stages(layout, &family, &reusable, rewired.clone(), &rerun.forced);
         if moves {
             self.inheritance.add(&root, &family, &changed);
-            join_call(transaction, &family, &self.run, &rewired)?;
+            join_call(transaction, id, &family, &self.run, &rewired)?;
         }
         let root = transaction.view().indexed_item(id.as_bytes())?;
         let changed = with_rerouting_reduces(layout, changed, &reusable, &rewired);
@@ -125,12 +125,13 @@ fn is_forced(layout: &Layout, family: &[Item], forced: &[StagePosition]) -> bool
 /// Adds an input to the submission `name`. Earlier submissions keep it while their `reduce` can use its results.
 fn join_call(
     transaction: &mut Transaction<'_>,
+    id: &ItemId,
     family: &[Item],
     name: &SubmissionName,
     rewired: &BTreeSet<StagePosition>,
 ) -> Result<()> {
     if let Some(run) = transaction.submission(name)? {
-        run.submitted += 1;
+        run.add_input(id);
     }
     let pipeline = &transaction.layout.pipeline;
     if family.iter().all(Item::has_ended) || rewired.iter().any(|&at| pipeline[at].is_reduce()) {

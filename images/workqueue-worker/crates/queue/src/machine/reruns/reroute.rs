@@ -48,7 +48,7 @@ impl Traces<'_> {
             .run
             .as_ref()
             .is_some_and(|run| run.bucket.is_some());
-        let can_read_published = self.restores_published && settings.replaces() && !is_in_bucket;
+        let can_read_published = self.restores_published && settings.restores() && !is_in_bucket;
         let is_readable =
             |file: &File| can_read_published || !matches!(file.content, Content::Path(_));
         Ok(self

@@ -209,7 +209,7 @@ impl Reusable {
             Outputs::Delivered(deliveries) => deliveries,
             Outputs::Recovered(files) => {
                 item.outputs.clear();
-                if layout.replace_directory(&item).is_some() {
+                if layout.publish_directory(&item).is_some() {
                     item.published = files.iter().map(|file| file.name.clone()).collect();
                 }
                 return transaction.route_outputs(stage, item, files);

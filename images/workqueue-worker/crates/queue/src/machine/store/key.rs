@@ -8,6 +8,7 @@ use timestamps::WallMs;
 
 use crate::id::{self, ItemId, Series, SubmissionName};
 use crate::item::{Item, Part, State};
+use crate::machine::message::OutputPath;
 use crate::notify::EventNumber;
 
 /// The summary: what the queue knows besides its items.
@@ -60,6 +61,39 @@ pub(crate) fn remembered(id: &ItemId) -> Vec<u8> {
     text(REMEMBERED, id)
 }
 
+/// What the queue knows about the results of a [`remembered`] item. Older binaries have not stored this.
+pub(crate) fn remembered_results(id: &ItemId) -> Vec<u8> {
+    text(b'b', id)
+}
+
+/// Kind of the records of [`own_output`].
+pub(crate) const OWN_OUTPUT: u8 = b'y';
+
+/// A file that one version of an input has published.
+pub(crate) fn own_output(version: &ItemId, directory: &str, name: &str) -> Vec<u8> {
+    let directory = directory.trim_end_matches('/');
+    text(OWN_OUTPUT, &format!("{version}\0{directory}\0{name}"))
+}
+
+/// All files that one version of an input has published.
+pub(crate) fn own_outputs(version: &ItemId) -> [Vec<u8>; 2] {
+    let from = text(OWN_OUTPUT, &format!("{version}\0"));
+    [from.clone(), after(from)]
+}
+
+/// The version and the path, from a key of [`own_output`].
+pub(crate) fn read_own_output(key: &[u8]) -> (ItemId, OutputPath) {
+    let text = String::from_utf8_lossy(&key[1..]);
+    let mut fields = text.splitn(3, '\0');
+    let mut next = || fields.next().unwrap_or_default();
+    let version = next().into();
+    let path = OutputPath {
+        directory: next().to_owned(),
+        name: next().to_owned(),
+    };
+    (version, path)
+}
+
 /// Kind of the records of [`publication`].
 pub(crate) const PUBLICATION: u8 = b'w';
 
@@ -72,7 +106,7 @@ pub(crate) fn publication(directory: &str, name: &str) -> Vec<u8> {
 /// Kind of the records of [`output_path`].
 pub(crate) const OUTPUT_PATH: u8 = b'd';
 
-/// A path to which a stage has published. The record has the time from which its retention counts.
+/// A path to which a stage has published. The record has the time from which its retention counts, and the content.
 pub(crate) fn output_path(directory: &str, name: &str) -> Vec<u8> {
     let directory = directory.trim_end_matches('/');
     text(OUTPUT_PATH, &format!("{directory}/{name}"))

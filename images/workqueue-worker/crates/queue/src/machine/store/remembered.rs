@@ -1,61 +1,93 @@
-//! Ids of submitted files whose items were removed: `submit --watch` must not process them twice.
+//! Inputs whose items have expired, and that must not be processed twice.
 //!
-//! The command queries the files that it sees. An id that was not queried in a long time belongs to a
-//! file that is gone, and is removed.
+//! Clients query the inputs that they see. One that was not queried for `retention.inputs` is gone, and is forgotten.
 
+use std::collections::BinaryHeap;
 use std::time::Duration;
 
 use anyhow::Result;
+use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
-use super::{key, remove_each};
+use super::{each, key, read, write};
 use crate::id::ItemId;
-use crate::item::Item;
-use crate::machine::message::KnownItem;
 use crate::records::Records;
 
 pub(crate) const DAY: Duration = Duration::from_hours(24);
-/// Ids are removed when no command has queried them for this time.
-pub(crate) const UNUSED_MAX: Duration = DAY.saturating_mul(90);
 
-/// Remembers an item that is being removed, if its submission wants it.
-pub(crate) fn remember(records: &mut dyn Records, now: WallMs, item: &Item) -> Result<()> {
-    if item.remember && item.id == item.root {
-        let key = key::remembered(&item.id);
-        records.put(&key, &now.ticks().to_be_bytes())?;
-    }
-    Ok(())
+/// What remains of the expired items of an input. There may be millions of these records, so their names are short.
+#[derive(Default, Deserialize, Serialize)]
+pub(crate) struct Results {
+    #[serde(rename = "f", default, skip_serializing_if = "String::is_empty")]
+    pub(crate) fingerprint: String,
+    /// The checksum of the pipeline, if all results were current for that one.
+    #[serde(rename = "p")]
+    pub(crate) pipeline: Option<u64>,
+    /// Whether an item was cancelled, or its output overwritten.
+    #[serde(rename = "l", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_lost: bool,
+    /// The file system of a worker that has published for the input.
+    #[serde(rename = "w", default, skip_serializing_if = "String::is_empty")]
+    pub(crate) file_system: String,
 }
 
-/// Whether the queue has had this item. A query extends the retention of the id.
-pub(crate) fn is_remembered(records: &mut dyn Records, now: WallMs, id: &ItemId) -> Result<bool> {
+pub(crate) fn remember(
+    records: &mut dyn Records,
+    now: WallMs,
+    id: &ItemId,
+    results: &Results,
+) -> Result<()> {
+    records.put(&key::remembered(id), &now.ticks().to_be_bytes())?;
+    write(records, &key::remembered_results(id), results)
+}
+
+pub(crate) fn is_remembered(records: &dyn Records, id: &ItemId) -> Result<bool> {
+    Ok(records.get(&key::remembered(id))?.is_some())
+}
+
+pub(crate) fn results(records: &dyn Records, id: &ItemId) -> Result<Option<Results>> {
+    read(records, &key::remembered_results(id))
+}
+
+/// Does the same as [`is_remembered`] for a client that sees the input, so that its `retention` begins again.
+pub(crate) fn renew(
+    records: &mut dyn Records,
+    now: WallMs,
+    retention: Duration,
+    id: &ItemId,
+) -> Result<bool> {
     let key = key::remembered(id);
-    let Some(last_used) = records.get(&key)? else {
+    let Some(seen_at) = records.get(&key)? else {
         return Ok(false);
     };
-    if now.since(key::read_time(&last_used)) > DAY {
+    // A write for each query would cost too much.
+    if now.since(key::read_time(&seen_at)) > DAY.min(retention / 10) {
         records.put(&key, &now.ticks().to_be_bytes())?;
     }
     Ok(true)
 }
 
-/// The progress of an item that was removed after it had ended.
-pub(crate) fn progress(
-    records: &mut dyn Records,
-    now: WallMs,
-    id: &ItemId,
-) -> Result<Option<KnownItem>> {
-    let is_remembered = is_remembered(records, now, id)?;
-    Ok(is_remembered.then(|| KnownItem {
-        id: id.to_owned(),
-        done: 1,
-        ..KnownItem::default()
-    }))
+pub(crate) fn forget(records: &mut dyn Records, id: &ItemId) -> Result<()> {
+    records.remove(&key::remembered(id))?;
+    records.remove(&key::remembered_results(id))
 }
 
-/// Removes the ids of files that are gone.
-pub(crate) fn forget_unused(records: &mut dyn Records, now: WallMs) -> Result<()> {
-    remove_each(records, key::REMEMBERED, |_, last_used| {
-        Ok(now.since(key::read_time(last_used)) > UNUSED_MAX)
-    })
+/// Of the inputs that were last seen by this time, the `count_max` oldest.
+pub(crate) fn oldest(
+    records: &dyn Records,
+    seen_by: WallMs,
+    count_max: usize,
+) -> Result<Vec<ItemId>> {
+    let mut oldest = BinaryHeap::new();
+    each(records, key::REMEMBERED, |key, value| {
+        let seen_at = key::read_time(value);
+        if seen_at <= seen_by {
+            oldest.push((seen_at, key::read_id(&key[1..])?));
+        }
+        if oldest.len() > count_max {
+            oldest.pop();
+        }
+        Ok(())
+    })?;
+    Ok(oldest.into_iter().map(|(_, id)| id).collect())
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::client::Client;
+use super::client::{Client, FrontEnd};
 use super::*;
 use crate::call::Repeat;
 use crate::id::StageName;
@@ -101,23 +101,20 @@ impl Project {
             .submitted
     }
 
-    /// Submits as `submit --wait` does.
+    /// Submits as `submit --wait` does, but leaves failed items alone.
     pub(super) fn submit(&mut self, ids: &[&str], from: Option<&str>) {
         let ids = ids.iter().map(|&id| id.into()).collect();
         let repeat = from.map_or(Repeat::Nothing, |stage| Repeat::From(stage.into()));
-        Client::renewing(self, ids, repeat).begin(self);
+        let mut client = Client::new(self, FrontEnd::SubmitAndWait, ids, repeat);
+        client.retries = false;
+        client.begin();
     }
 
     /// Runs the command of a leased item. The word `twice` makes two outputs, and `nothing` none.
     pub(super) fn execute(&mut self, item: &Item, stage: &Stage) {
         let fails = self.failing.as_ref() == Some(&item.stage) && item.root != "a";
         let Some(run) = stage.run.as_ref().filter(|_| !fails) else {
-            let failure = Failure {
-                verdict: Verdict::Dead,
-                ..Failure::default()
-            };
-            self.bench.report(item, Outcome::Failed(failure));
-            return;
+            return self.fail(item);
         };
         let numbers = item.files.iter().map(|file| file.size);
         let deps = run.env.get("DEPS").map_or(0, |content| hash(content));
@@ -159,13 +156,12 @@ impl Project {
             unchanged: false,
         };
         let publishes: Vec<_> = files.iter().filter(|_| !item.partial).map(plan).collect();
+        if !run.replace && !publishes.iter().all(|it| self.may_write(item, it)) {
+            return self.fail(item);
+        }
         let beat = Beat {
-            id: item.id.clone(),
-            epoch: item.epoch,
-            progress: String::new(),
             publishes: publishes.clone(),
-            ephemeral: None,
-            has_read_inputs: false,
+            ..Beat::new(item.id.clone(), item.epoch)
         };
         if self.ask(ask::Beat(vec![beat])).held == [true] {
             self.disk.extend(
@@ -175,6 +171,34 @@ impl Project {
             );
             self.bench.report(item, Outcome::Done(files));
         }
+    }
+
+    fn fail(&mut self, item: &Item) {
+        let failure = Failure {
+            verdict: Verdict::Dead,
+            ..Failure::default()
+        };
+        self.bench.report(item, Outcome::Failed(failure));
+    }
+
+    /// Whether a stage without `replace` may write an output.
+    fn may_write(&mut self, item: &Item, output: &PlannedOutput) -> bool {
+        let Some(content) = self
+            .disk
+            .get(&output.name)
+            .filter(|it| output.digest != it.as_str())
+        else {
+            return true;
+        };
+        let found = PlannedOutput {
+            digest: content.as_str().into(),
+            ..output.clone()
+        };
+        let beat = Beat {
+            found: Some(found),
+            ..Beat::new(item.id.clone(), item.epoch)
+        };
+        self.ask(ask::Beat(vec![beat])).own.contains(&item.id)
     }
 
     pub(super) fn claim(&mut self) -> Option<(Item, Stage)> {

@@ -2,11 +2,11 @@
 
 use testing::rng::Rng;
 
-use super::client::Client;
+use super::client::{Client, FrontEnd, Waiting};
 use super::edits::{Project, step};
 use super::random_edits::{check_seeds, edit};
 use super::*;
-use crate::call::{CallResult, FrontEnd, Pruning, Repeat};
+use crate::call::{CallResult, Pruning, Repeat};
 use crate::id::{ItemId, input_id};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -19,6 +19,10 @@ struct World {
     project: Project,
     stages: Vec<Stage>,
     front_end: FrontEnd,
+    /// Whether the stages lack the key `replace`.
+    protects_outputs: bool,
+    /// Whether the next call has `--run`.
+    names_calls: bool,
     /// The id of each file's current version.
     files: BTreeMap<&'static str, ItemId>,
     /// The versions that the running watcher has submitted.
@@ -37,6 +41,8 @@ impl World {
             project: Project::new(&stages),
             stages,
             front_end,
+            protects_outputs: false,
+            names_calls: false,
             files: BTreeMap::from([("a", input_id("a", "0"))]),
             watched: BTreeMap::new(),
             rng: Rng::new(seed),
@@ -69,9 +75,37 @@ impl World {
         let mut stages = self.stages.clone();
         edit(&mut stages, &mut self.rng);
         let has_outputs = stages.iter().any(Stage::replaces);
-        if has_outputs && self.project.edit(&stages, self.front_end == FrontEnd::Make) {
+        if has_outputs && self.adopt(&stages) {
             eprintln!("{}", script::pipeline_action(&stages));
             self.stages = stages;
+        }
+    }
+
+    fn adopt(&mut self, stages: &[Stage]) -> bool {
+        let mut stages = stages.to_vec();
+        for run in stages.iter_mut().filter_map(|it| it.run.as_mut()) {
+            run.replace = !self.protects_outputs;
+        }
+        self.project.edit(&stages, self.front_end == FrontEnd::Make)
+    }
+
+    /// Makes commands fail, or cancels an unfinished item.
+    fn disturb(&mut self) {
+        self.work_a_little();
+        if self.rng.one_in(2) {
+            self.project.failing = Some(self.rng.pick(&self.stages).name.clone());
+            eprintln!("fail {:?}", self.project.failing);
+            return;
+        }
+        let mut items = self.project.ask(ask::List(Choice::default())).items;
+        items.retain(|item| !item.state.is_final());
+        if !items.is_empty() {
+            let ids = vec![self.rng.pick(&items).id.clone()];
+            eprintln!("cancel {ids:?}");
+            self.project.ask(ask::Cancel(Choice {
+                ids,
+                ..Choice::default()
+            }));
         }
     }
 
@@ -91,13 +125,17 @@ impl World {
         }
     }
 
-    fn begin(&mut self, front_end: FrontEnd, repeat: Repeat) -> Client {
+    fn begin(&mut self, front_end: FrontEnd, repeat: Repeat) -> Waiting {
         eprintln!("call {front_end:?} {repeat:?}");
         let ids = self.ids();
         let mut client = Client::new(&mut self.project, front_end, ids, repeat);
-        client.call.request.prunes = front_end != FrontEnd::Submit;
-        client.begin(&mut self.project);
-        client
+        client.request.prunes = !self.protects_outputs;
+        client.restores_blobs = self.rng.one_in(8);
+        if self.names_calls {
+            client.request.chosen_name =
+                Some(format!("named-{}", client.request.unique_name).into());
+        }
+        client.begin()
     }
 
     /// Submits the files that the watcher has not submitted in their current version.
@@ -115,21 +153,21 @@ impl World {
                 client.changed.insert(id);
             }
         }
-        client.begin(&mut self.project);
+        client.begin();
     }
 
     /// The files of a call on an empty queue. `None` if they depend on timing, because two items have the same output.
     fn fresh_outputs(&self) -> Option<BTreeMap<String, String>> {
         let mut project = Project::new(&self.stages);
-        let mut client = Client::new(
+        let client = Client::new(
             &mut project,
             FrontEnd::SubmitAndWait,
             self.ids(),
             Repeat::Nothing,
         );
-        client.begin(&mut project);
+        let call = client.begin();
         project.work(usize::MAX);
-        (client.end(&mut project).result == CallResult::Success).then_some(project.disk)
+        (call.end(&mut project).result == CallResult::Success).then_some(project.disk)
     }
 
     #[track_caller]
@@ -140,9 +178,9 @@ impl World {
     }
 }
 
-/// Plays calls that wait. Some are interrupted, and the user deletes outputs between them.
-fn check_calls(front_end: FrontEnd, seed: u64) {
-    let mut world = World::new(front_end, seed);
+/// Plays calls that wait. Some are interrupted, fail or are cancelled, and the user deletes outputs between them.
+fn check_calls(mut world: World) {
+    let front_end = world.front_end;
     for _ in 0..ROUNDS {
         world.edit_files();
         if front_end != FrontEnd::Each && world.rng.one_in(2) {
@@ -159,15 +197,45 @@ fn check_calls(front_end: FrontEnd, seed: u64) {
             true => Repeat::Again,
             false => Repeat::Nothing,
         };
-        let mut client = world.begin(front_end, repeat);
+        world.names_calls = front_end == FrontEnd::SubmitAndWait && world.rng.one_in(4);
+        let mut call = world.begin(front_end, repeat);
+        world.names_calls = false;
         if world.rng.one_in(3) {
             world.work_a_little();
             continue;
         }
+        let is_disturbed = world.rng.one_in(3);
+        if is_disturbed {
+            world.disturb();
+        }
         world.project.work(usize::MAX);
-        let conclusion = client.end(&mut world.project);
+        world.project.failing = None;
+
+        // Without `replace`, the `reduce` of an interrupted call can take the path of the report once more.
+        for _ in 0..=usize::from(world.protects_outputs) {
+            if call.end(&mut world.project).result == CallResult::Success {
+                break;
+            }
+            assert!(is_disturbed || world.protects_outputs);
+            if world.rng.one_in(3) {
+                world.expire();
+            }
+            if world.protects_outputs {
+                eprintln!("delete the outputs of other versions");
+                world
+                    .project
+                    .disk
+                    .retain(|name, content| expected.get(name) == Some(content));
+            }
+            call = world.begin(front_end, Repeat::Nothing);
+            world.project.work(usize::MAX);
+        }
+        let conclusion = call.end(&mut world.project);
         assert_eq!(conclusion.result, CallResult::Success, "{conclusion:?}");
-        assert_eq!(conclusion.pruning, Pruning::Delete);
+        assert_eq!(
+            conclusion.pruning == Pruning::Delete,
+            !world.protects_outputs
+        );
         let ids = world.ids();
         for name in world
             .project
@@ -177,10 +245,13 @@ fn check_calls(front_end: FrontEnd, seed: u64) {
         }
         world.assert_published(&expected);
 
-        world.begin(front_end, Repeat::Nothing);
-        assert_eq!(world.project.work(usize::MAX), [""; 0]);
-        if world.rng.one_in(3) {
+        let has_expired = world.rng.one_in(3);
+        if has_expired {
             world.expire();
+        }
+        if !has_expired || !world.stages.iter().any(Stage::is_reduce) {
+            world.begin(front_end, Repeat::Nothing);
+            assert_eq!(world.project.work(usize::MAX), [""; 0]);
         }
     }
 }
@@ -219,17 +290,29 @@ fn check_watcher(seed: u64) {
 
 #[test]
 fn submit_publishes_the_results_of_a_fresh_call() {
-    check_seeds(20, |seed| check_calls(FrontEnd::SubmitAndWait, seed));
+    check_seeds(20, |seed| {
+        check_calls(World::new(FrontEnd::SubmitAndWait, seed))
+    });
+}
+
+#[test]
+fn submit_without_replace_publishes_the_results_of_a_fresh_call_or_fails() {
+    check_seeds(20, |seed| {
+        let mut world = World::new(FrontEnd::SubmitAndWait, seed);
+        world.protects_outputs = true;
+        assert!(world.adopt(&world.stages.clone()));
+        check_calls(world);
+    });
 }
 
 #[test]
 fn make_publishes_the_results_of_a_fresh_call() {
-    check_seeds(20, |seed| check_calls(FrontEnd::Make, seed));
+    check_seeds(20, |seed| check_calls(World::new(FrontEnd::Make, seed)));
 }
 
 #[test]
 fn run_each_publishes_the_results_of_a_fresh_call() {
-    check_seeds(20, |seed| check_calls(FrontEnd::Each, seed));
+    check_seeds(20, |seed| check_calls(World::new(FrontEnd::Each, seed)));
 }
 
 #[test]
@@ -272,6 +355,23 @@ fn a_file_that_is_put_back_counts_once_in_a_reduce_of_submitted_files() {
             "b",
             input_id("b", &world.project.bench.now.ticks().to_string()),
         );
+        world.begin(FrontEnd::SubmitAndWait, Repeat::Nothing);
+        world.project.work(usize::MAX);
+        world.assert_published(&world.fresh_outputs().unwrap());
+    }
+}
+
+#[test]
+fn a_file_whose_output_is_restored_counts_once_in_an_unfinished_reduce_with_fan() {
+    let mut sum = first_stage_that_collects(Scope::Run);
+    sum.run.as_mut().unwrap().command = vec!["sum".to_owned()];
+    if let Kind::Gather { fan, .. } = &mut sum.kind {
+        *fan = Some(2);
+    }
+    let mut world = world_with(vec![step("p", &[]), sum]);
+    for name in ["b", "c"] {
+        world.files.insert(name, input_id(name, "0"));
+        world.project.disk.clear();
         world.begin(FrontEnd::SubmitAndWait, Repeat::Nothing);
         world.project.work(usize::MAX);
         world.assert_published(&world.fresh_outputs().unwrap());

@@ -215,7 +215,8 @@ fn check_year(seed: u64) {
 
     // A `reduce` that fails for its dead-lettered parts is dead-lettered itself.
     player.play(&"finish\ncancel-old\nwork\n".repeat(NAMES.len()));
-    player.play(&format!("sleep 2\n{COLLECT}"));
+    // The inputs are remembered for 90 days after their items have expired.
+    player.play(&format!("sleep 2\n{COLLECT}\nsleep 91\n{COLLECT}"));
     let records = player
         .project
         .bench

@@ -82,16 +82,12 @@ fn work_until_books(bench: &mut Bench) -> BTreeMap<SubmissionName, Item> {
 /// Returns whether the queue lets the item write this path.
 fn publish(bench: &mut Bench, item: &Item, path: &str) -> bool {
     bench.ask(Request::Beat(vec![Beat {
-        ephemeral: None,
-        has_read_inputs: false,
-        id: item.id.clone(),
-        epoch: item.epoch,
-        progress: String::new(),
         publishes: vec![PlannedOutput {
             name: path.to_owned(),
             digest: pages(item).into(),
             unchanged: false,
         }],
+        ..Beat::new(item.id.clone(), item.epoch)
     }]));
     bench.done(item, &[path])
 }
