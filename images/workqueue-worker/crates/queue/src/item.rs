@@ -471,6 +471,15 @@ pub(crate) struct Group {
     pub passed_files: List<File>,
 }
 
+// === impl Origin ===
+
+impl Origin {
+    /// Only the rows of a table have a variant, because their metadata has their columns too.
+    pub(crate) fn is_of_row(&self) -> bool {
+        self.variant.is_some()
+    }
+}
+
 // === impl Failure ===
 
 impl Failure {

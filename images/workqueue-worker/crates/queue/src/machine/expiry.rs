@@ -9,6 +9,7 @@ use timestamps::WallMs;
 use super::Transaction;
 use super::collecting::group::{GroupId, remove_group};
 use super::message::{Changed, Reply};
+use super::publications::old_items::OldItems;
 use super::reruns::cache::ReduceCache;
 use super::reruns::versions::Versions;
 use super::reruns::{expired_inputs, expired_sources, superseded};
@@ -86,10 +87,11 @@ fn forget_rerun_records(transaction: &mut Transaction<'_>, before: WallMs) -> Re
         }
     }
 
-    transaction.publications().forget_old(unused_before)?;
+    let old = OldItems::read(view, before, unused_before)?;
+    transaction.publications().forget_old(&old)?;
     transaction.publications().forget_old_own_outputs(before)?;
     transaction.publications().forget_old_paths(before)?;
-    Versions::new(transaction.records).forget_old(unused_before, |records, id| {
+    Versions::new(transaction.records).forget_old(&old, |records, id| {
         let view = View {
             layout: transaction.layout,
             records,
@@ -195,7 +197,7 @@ fn forget_turns(transaction: &mut Transaction<'_>) -> Result<()> {
     {
         return Ok(());
     }
-    remove_each(transaction.records, key::FLOW, |_, _| Ok(true))
+    remove_each(transaction.records, key::FLOW, |_, _, _| Ok(true))
 }
 
 /// Removes the groups that an earlier pipeline has left, once their input or submission has expired.

@@ -10,7 +10,8 @@
 //! - With `replace: true`, an earlier version never changes a file that a later version from the same source has
 //!   published last. "Later" means submitted later, not finished later, and submitting a known version again makes it
 //!   the latest. [`Rank`] has the rule, also for a `reduce`.
-//! - Results from different sources, or without a `version`, have no order: the last one to publish wins.
+//! - An earlier row never changes a file that a later input has published last, whatever their tables are.
+//! - Other results from different sources, or without a `version`, have no order: the last one to publish wins.
 //! - The content of a path does not change while another item that has announced it still has that lease.
 //! - An output with the recorded digest changes nothing. Such an output is always allowed, and makes no result stale.
 //! - An announcement is recorded for all its files or for none, before any is written. So [`overwrites`] finds a lost
@@ -18,6 +19,7 @@
 //! - This part changes no item's state and no lease. The heartbeat applies each [`Decision`].
 
 mod earlier_outputs;
+pub(super) mod old_items;
 mod output_paths;
 pub(super) mod overwrites;
 mod overwritten_inputs;
@@ -30,6 +32,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
+use self::old_items::OldItems;
 use super::layout::Layout;
 use super::message::PlannedOutput;
 use super::store::changed_submissions::ChangedSubmissions;
@@ -79,6 +82,9 @@ struct Publication {
     other_writers: Vec<ItemId>,
     /// The latest version that needs this content.
     origin: Option<Origin>,
+    /// Whether that version is the result of a `reduce`. Older binaries have not stored this.
+    #[serde(default, rename = "reduce")]
+    is_of_reduce: Option<bool>,
     #[serde(rename = "at_ms")]
     at: WallMs,
 }
@@ -89,7 +95,8 @@ struct Publication {
 /// of its submission, and yields to any source once another submission has named one of its inputs.
 struct Rank {
     origin: Option<Origin>,
-    /// Whether the result yields to later ones from any source. A `reduce` has many sources.
+    /// Whether the result yields to later ones from any source. A `reduce` has many sources, and the correction of a
+    /// row can come in a table of another name.
     yields_to_any_source: bool,
 }
 
@@ -159,6 +166,11 @@ impl<'a> Publications<'a> {
                 } else {
                     rank.origin.clone()
                 },
+                is_of_reduce: if is_older {
+                    previous.is_of_reduce
+                } else {
+                    Some(item.is_of_reduce())
+                },
                 at: self.now,
             });
         }
@@ -211,11 +223,11 @@ impl<'a> Publications<'a> {
         Ok(())
     }
 
-    /// Removes the publications from before a time. No remaining item may be older.
-    pub(super) fn forget_old(&mut self, before: WallMs) -> Result<()> {
-        self.forget_old_outputs(before)?;
-        remove_each(self.records, key::PUBLICATION, |_, value| {
-            Ok(serde_json::from_slice::<Publication>(value)?.at < before)
+    /// Removes the publications that no remaining item depends on.
+    pub(super) fn forget_old(&mut self, old: &OldItems) -> Result<()> {
+        self.forget_old_outputs(old)?;
+        remove_each(self.records, key::PUBLICATION, |records, key, value| {
+            Ok(!old.keeps_publication(records, key, &serde_json::from_slice(value)?)?)
         })
     }
 
@@ -223,7 +235,7 @@ impl<'a> Publications<'a> {
     fn rank_of(&mut self, item: &Item) -> Result<Rank> {
         let mut rank = Rank {
             origin: item.origin.clone(),
-            yields_to_any_source: false,
+            yields_to_any_source: item.origin.as_ref().is_some_and(Origin::is_of_row),
         };
         let has_its_reduce = self
             .layout

@@ -59,15 +59,15 @@ pub(super) fn each_between(
     }
 }
 
-/// Removes the records of a kind whose values are obsolete.
+/// Removes the records of a kind for whose key and value `is_obsolete` holds.
 pub(super) fn remove_each(
     records: &mut dyn Records,
     kind: u8,
-    is_obsolete: impl Fn(&dyn Records, &[u8]) -> Result<bool>,
+    is_obsolete: impl Fn(&dyn Records, &[u8], &[u8]) -> Result<bool>,
 ) -> Result<()> {
     let mut obsolete = Vec::new();
     each(records, kind, |key, value| {
-        if is_obsolete(records, value)? {
+        if is_obsolete(records, key, value)? {
             obsolete.push(key.to_vec());
         }
         Ok(())

@@ -6,6 +6,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use timestamps::WallMs;
 
+use super::old_items::OldItems;
 use super::variant::{variant_of, variant_of_row};
 use super::{Publication, Publications};
 use crate::id::{self, ItemId, Series, SubmissionName, Variant};
@@ -250,9 +251,10 @@ impl Publications<'_> {
         Ok(run.map(|run| Owner::Series(run.series.clone())))
     }
 
-    pub(super) fn forget_old_outputs(&mut self, before: WallMs) -> Result<()> {
-        remove_each(self.records, key::OUTPUT, |_, value| {
-            Ok(serde_json::from_slice::<Output>(value)?.file.at < before)
+    pub(super) fn forget_old_outputs(&mut self, old: &OldItems) -> Result<()> {
+        remove_each(self.records, key::OUTPUT, |_, key, value| {
+            let output: Output = serde_json::from_slice(value)?;
+            Ok(!old.keeps_output(key, output.file.at, output.run.is_some()))
         })
     }
 }

@@ -74,7 +74,7 @@ impl Publications<'_> {
     }
 
     pub(crate) fn forget_old_paths(&mut self, before: WallMs) -> Result<()> {
-        remove_each(self.records, key::OUTPUT_PATH, |_, value| {
+        remove_each(self.records, key::OUTPUT_PATH, |_, _, value| {
             Ok(PathRecord::parse(value).kept_from < before)
         })
     }

@@ -147,9 +147,9 @@ impl Publications<'_> {
         Ok(())
     }
 
-    /// Keeps the record of an output, and that of its path, for at least another day.
+    /// Keeps the record of an output, and that of its path, for a while. A write at each expiry would cost too much.
     fn extend(&mut self, key: &[u8], mut output: OwnOutput) -> Result<()> {
-        output.file.kept_from = self.now + DAY;
+        output.file.kept_from = self.now + DAY.min(self.layout.pipeline.input_retention() / 10);
         self.records.put(key, &output.to_bytes())?;
 
         let (_, OutputPath { directory, name }) = key::read_own_output(key);

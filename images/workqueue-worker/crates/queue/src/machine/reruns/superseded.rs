@@ -40,7 +40,7 @@ pub(super) fn is_superseded(records: &dyn Records, id: &ItemId) -> Result<bool> 
 
 /// Removes the records of the items that the queue neither has nor remembers.
 pub(crate) fn forget_unknown(records: &mut dyn Records) -> Result<()> {
-    remove_each(records, key::VERSION_ORDER, |records, id| {
+    remove_each(records, key::VERSION_ORDER, |records, _, id| {
         let id = key::read_id(id)?;
         Ok(
             records.get(&key::item(&id))?.is_none()

@@ -13,6 +13,7 @@ use timestamps::WallMs;
 use crate::id::{ItemId, StageName, SubmissionName};
 use crate::item::{Item, State};
 use crate::machine::message::Version;
+use crate::machine::publications::old_items::OldItems;
 use crate::machine::store::{key, read, remove_each, write};
 use crate::pipeline::{Pipeline, StagePosition};
 use crate::records::Records;
@@ -133,17 +134,19 @@ impl<'a> Versions<'a> {
         Ok(invalidations)
     }
 
-    /// Removes the invalidations from before a time, and the slots and sources for whose items `is_gone` holds.
+    /// Removes the invalidations that no item depends on, and the slots and sources for whose items `is_gone` holds.
     pub(crate) fn forget_old(
         &mut self,
-        before: WallMs,
+        old: &OldItems,
         is_gone: impl Fn(&dyn Records, &ItemId) -> Result<bool>,
     ) -> Result<()> {
-        remove_each(self.records, key::INVALIDATION, |_, value| {
+        remove_each(self.records, key::INVALIDATION, |_, key, value| {
             let marks: Marks = serde_json::from_slice(value)?;
-            Ok(marks.values().all(|mark| mark.at < before))
+            Ok(!marks
+                .values()
+                .any(|mark| old.keeps_invalidation(key, mark.at, &mark.item)))
         })?;
-        remove_each(self.records, key::SLOT, |records, id| {
+        remove_each(self.records, key::SLOT, |records, _, id| {
             is_gone(records, &key::read_id(id)?)
         })
     }

@@ -72,3 +72,28 @@ fn a_remembered_file_with_one_output_takes_less_than_300_bytes() {
     eprintln!("{} bytes for each file", bytes / FILES);
     assert!((100..300).contains(&(bytes / FILES)));
 }
+
+#[test]
+fn a_dead_lettered_item_holds_back_no_record_of_other_inputs() {
+    let mut project = Project::new(&[step("p", &[])]);
+    project.failing = Some("p".into());
+    project.call(&["bad"], None);
+    project.failing = None;
+
+    let mut counts = Vec::new();
+    for round in 0..6 {
+        let names = Vec::from_iter((0..10).map(|at| format!("file-{round}-{at}")));
+        project.call(&Vec::from_iter(names.iter().map(String::as_str)), Some("p"));
+        expire_after(&mut project, 100);
+        counts.push(
+            project
+                .bench
+                .records
+                .scan(&[], LAST_KEY, usize::MAX)
+                .unwrap()
+                .len(),
+        );
+    }
+    assert_eq!(project.known(&["bad"])[0].dead, 1);
+    assert_eq!(counts[1], counts[5], "{counts:?}");
+}
