@@ -292,6 +292,7 @@ fn open_queue(
             args.notify_proxy.clone(),
             handle,
         )?;
+        broker.keep_reserve();
         saved_queue.set_broker(&broker);
         Ok((broker, blobs))
     })

@@ -20,3 +20,8 @@ pub(crate) fn shortage(dir: &Path) -> Option<String> {
 pub(crate) fn lacks_room(dir: &Path, bytes: u64) -> bool {
     DiskSpace::of(dir, User::Current).is_some_and(|disk| !disk.has_room_for(bytes))
 }
+
+/// How many bytes fit on the disk with this directory, if that is known.
+pub(crate) fn free_bytes(dir: &Path) -> Option<u64> {
+    DiskSpace::of(dir, User::Current).map(DiskSpace::free_bytes)
+}

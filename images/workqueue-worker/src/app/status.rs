@@ -74,8 +74,9 @@ pub(super) fn describe_queue(broker: &Broker, facts: &mut Facts) {
         .full_at
         .is_some_and(|at| at.elapsed() < event_lifetime())
     {
-        let cause = "refused, because the memory of the Redis server is full";
-        let remedy = "raise the server's `maxmemory`, or shorten `retention`";
+        let cause = "refused, because the queue's disk or the memory of the Redis server is full";
+        let remedy =
+            "enlarge the volume of --state, raise the server's `maxmemory`, or shorten `retention`";
         facts.report(Level::Trouble, "submissions", cause, remedy);
     }
 }

@@ -620,6 +620,13 @@ async fn store(
             StatusCode::CONFLICT,
             BlobExists(key).to_string(),
         )),
+        Ok(false) if key.starts_with(SUBMITTED) && api.blobs.lacks_room(length.unwrap_or(0)) => {
+            Err(Problem::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the queue's disk has no room for this file; enlarge the volume of --state, shorten `retention`, or set \
+             `blobs` to an object store",
+            ))
+        }
         Ok(false) => {
             let written = api.blobs.write(sender, &key, length, &mut content).await;
             written.map_err(|error| blob_problem(&error))

@@ -58,7 +58,7 @@ pub(crate) struct Statistics {
     pub(crate) latencies: Latencies,
     /// When the last attempt succeeded or failed.
     pub(crate) attempt_ended_at: Option<Instant>,
-    /// When the last submission arrived, if it was refused because the Redis server had no free memory.
+    /// When the last submission arrived, if it was refused for lack of room.
     pub(crate) full_at: Option<Instant>,
     /// Confirmed transactions that the Redis server has lost.
     pub(crate) lost_transactions: u64,
@@ -76,6 +76,8 @@ struct Latest {
     transactions: watch::Sender<u64>,
     /// Whether the process is paused, so that workers get no items.
     is_paused: AtomicBool,
+    /// Whether new items are refused before the disk is full.
+    keeps_reserve: AtomicBool,
     /// Whether the process is shutting down, so that the store must not wait for a Redis server.
     is_ending: Arc<AtomicBool>,
 }
@@ -132,6 +134,11 @@ pub(crate) fn release(items: &[Item]) -> Request {
 // === impl Broker ===
 
 impl Broker {
+    /// Makes a queue in files refuse new items in time. A service needs that, because no user is there to make room.
+    pub(crate) fn keep_reserve(&self) {
+        self.latest.keeps_reserve.store(true, Ordering::Relaxed);
+    }
+
     /// Opens the queue with these records, and starts its thread. Requests to another process that serves the queue
     /// carry one of the `tokens`.
     pub(crate) fn start(
@@ -152,6 +159,7 @@ impl Broker {
                 differences: store.differences(),
                 transactions: watch::Sender::new(0),
                 is_paused: AtomicBool::new(false),
+                keeps_reserve: AtomicBool::new(false),
                 is_ending: store.ending_flag(),
             }),
             shared_name: store.shared_name().map(Arc::from),

@@ -13,7 +13,7 @@ mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -65,6 +65,8 @@ pub(crate) struct Blobs {
     shared: Key,
     /// Whether the blobs are in the state directory, which no other queue uses.
     is_private: bool,
+    /// The directory for blobs in the state directory.
+    dir: PathBuf,
     /// Changes if the whole queue on Redis is replaced by another one.
     queue_dir: Arc<Mutex<QueueDir>>,
     /// Shows whether the process that serves the queue has another store.
@@ -88,6 +90,12 @@ struct QueueDir {
 // === impl Blobs ===
 
 impl Blobs {
+    /// Whether a submitted file of this size would take the room that the queue needs for its records.
+    pub(crate) fn lacks_room(&self, bytes: u64) -> bool {
+        const KEPT_FREE_BYTES: u64 = 16 * 1024 * 1024;
+        self.is_private && crate::disk::lacks_room(&self.dir, bytes.saturating_add(KEPT_FREE_BYTES))
+    }
+
     /// Opens the blobs of the queue with these records. Without a `store`, the blobs are in `directory`.
     pub(crate) fn open(
         store: Option<&StoreConfig>,
@@ -121,6 +129,7 @@ impl Blobs {
             },
             shared,
             is_private,
+            dir: dir.to_owned(),
             queue_dir,
             differences: records.differences(),
             outcomes: Arc::default(),

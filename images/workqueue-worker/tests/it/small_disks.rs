@@ -110,3 +110,74 @@ fn a_queue_says_that_its_disk_is_full() {
     fs::write(ballast, vec![0; 64 << 20]).unwrap_err();
     until_finding(&server, "small is full");
 }
+
+/// A queue whose finished items expire at once, on a disk of 64 MiB.
+fn start_small_queue() -> (Served, Child, PathBuf) {
+    let queue = Served::new("{retention: {done: 1ms}, stages: {check: {run: ['true']}}}");
+    let config = queue.dir.path("pipeline.yaml").display().to_string();
+    let listen = queue.at.to_string();
+    let (server, ballast) = start_small(
+        &queue,
+        "64m",
+        &["serve", "--config", &config, "--listen", &listen],
+    );
+    (queue, server, ballast)
+}
+
+/// Submits 25 texts of 28 kB.
+fn submit_texts(queue: &Served, name: &str) -> http::Response {
+    let files = json!([{"name": "order", "text": "x".repeat(28_000)}]);
+    let items =
+        Vec::from_iter((0..25).map(|at| json!({"id": format!("{name}-{at}"), "files": files})));
+    http::post(
+        queue.at,
+        "/v1/items",
+        &json!({"run": name, "items": items}).to_string(),
+    )
+    .unwrap()
+}
+
+#[test]
+fn a_queue_that_fills_its_disk_refuses_only_submissions_and_recovers_each_time() {
+    let (queue, server, _) = start_small_queue();
+    let _worker = queue.start("work", "worker", &[]);
+    for round in 0..3 {
+        let name = |batch: usize| format!("{round}-{batch}");
+        wait::until("there is room", || {
+            submit_texts(&queue, &name(0)).status == 200
+        });
+        let accepted = (1..200)
+            .take_while(|batch| submit_texts(&queue, &name(*batch)).status == 200)
+            .count();
+        assert!(
+            (10..100).contains(&accepted),
+            "{accepted} batches in round {round}"
+        );
+        until_finding(&server, "refused, because");
+
+        for batch in 0..=accepted {
+            assert!(queue.ask(&["wait", &name(batch)]).status.success());
+        }
+        wait::until("all items have expired", || {
+            assert!(queue.ask(&["gc"]).status.success());
+            queue.get("items?limit=1")["items"] == json!([])
+        });
+    }
+    assert!(!server.log().concat().contains("cannot write"));
+}
+
+#[test]
+fn a_queue_recovers_after_another_program_has_filled_its_disk() {
+    let (queue, _server, ballast) = start_small_queue();
+    assert_eq!(submit_texts(&queue, "first").status, 200);
+    fs::write(&ballast, vec![0; 64 << 20]).unwrap_err();
+    assert_eq!(submit_texts(&queue, "second").status, 503);
+    // Each lease writes its item again, so the log must grow.
+    http::post(queue.at, "/v1/claim", r#"{"worker": "w", "max": 25}"#).unwrap();
+
+    fs::remove_file(ballast).unwrap();
+    wait::until("there is room", || {
+        submit_texts(&queue, "second").status == 200
+    });
+    assert_eq!(queue.items().len(), 50);
+}

@@ -6,6 +6,7 @@
 //! records leave the database at once, so that a search does not have to skip them.
 
 mod copy;
+mod reserve;
 
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
@@ -24,6 +25,7 @@ use redb::{
 };
 use tracing::error;
 
+use self::reserve::Unused;
 use crate::file_names::{DATABASE_FILE, LOCK_FILE, LOG_FILE};
 use crate::wal::{Changes, Wal};
 
@@ -44,6 +46,7 @@ pub(crate) struct Disk {
     open: Option<OpenFiles>,
     /// `None` if the files are not in a directory, as in tests.
     state: Option<StateDir>,
+    unused: Unused,
 }
 
 struct StateDir {
@@ -111,6 +114,7 @@ impl Disk {
                 path: dir.to_owned(),
                 _lock: lock,
             }),
+            unused: Unused::default(),
         };
         disk.open_again().with_context(open_failed)?;
         sync_dir(dir).with_context(open_failed)?;
@@ -196,6 +200,7 @@ impl Disk {
         Ok(Self {
             open: Some(files.commit()?),
             state: None,
+            unused: Unused::default(),
         })
     }
 
@@ -213,6 +218,12 @@ impl Disk {
         )?;
 
         let (result, changes) = files.change(change)?;
+        self.unused.changed_bytes += match &changes {
+            Some(changes) if changes.is_empty() => 0,
+            Some(changes) => changes.bytes() as u64,
+            // The size is unknown, so the last count says nothing any more.
+            None => u32::MAX.into(),
+        };
         let is_stored = match changes {
             // Without changes, there is no need to wait for the disk.
             Some(changes) => changes.is_empty() || files.log.append(changes)?,

@@ -305,14 +305,18 @@ impl QueueStore {
         self.disk.as_ref()?.dir()
     }
 
-    /// Whether new items may be added. Those that exist can be finished and removed in any case.
+    /// Whether new items of `bytes` may be added. Those that exist can be finished and removed in any case. A queue in
+    /// files keeps a reserve for that if it gets the `free_bytes` of its file system.
     ///
     /// # Errors
-    /// The Redis server does not respond.
-    pub fn has_free_memory(&mut self) -> Result<bool> {
-        match &mut self.redis {
+    /// The disk has failed, or the Redis server does not respond.
+    pub fn has_room(&mut self, bytes: u64, free_bytes: Option<u64>) -> Result<bool> {
+        if let Some(shared) = &mut self.redis {
+            return shared.records.has_free_memory();
+        }
+        match self.disk.as_mut().zip(free_bytes) {
+            Some((disk, free_bytes)) => disk.has_room(bytes, free_bytes),
             None => Ok(true),
-            Some(shared) => shared.records.has_free_memory(),
         }
     }
 

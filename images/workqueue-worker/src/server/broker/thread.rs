@@ -8,6 +8,7 @@
 
 mod pipeline;
 mod recovery;
+mod room;
 mod unstorable;
 
 use std::io::{BufWriter, Write};
@@ -28,7 +29,7 @@ use queue_store::export;
 use queue_store::redis::RENEW_EVERY;
 use timestamps::WallMs;
 use tokio::sync::oneshot;
-use tracing::{error, info, warn};
+use tracing::{error, info};
 
 use self::pipeline::open_queue;
 use self::recovery::Closed;
@@ -37,10 +38,10 @@ use super::workers::WaitingWorkers;
 use super::{
     AfterExport, Broker, Latest, Message, PendingExport, PendingRequest, ReplySender, Service,
 };
+use crate::clock;
 use crate::protocol::reply::Unavailable;
 use crate::protocol::tokens::Tokens;
 use crate::server::notify::{Notifier, NotifyProxy};
-use crate::{clock, disk};
 
 const LOG_TARGET: &str = "workqueue_worker::broker::thread";
 /// Most requests in one transaction.
@@ -49,11 +50,6 @@ const BATCH_MAX: usize = 512;
 const STOPPED_MIN: Duration = Duration::from_secs(2);
 /// Longest time that a worker may wait for an item.
 const WAIT_MAX: Duration = Duration::from_mins(1);
-/// While space is short, so many remembered inputs are forgotten for each submitted item, which takes about their room.
-const EVICTED_PER_ITEM: usize = 10;
-/// Why a submission is refused while the Redis server has no free memory.
-const MEMORY_FULL: &str = "the memory of the Redis server is full, so new items are refused; raise its `maxmemory`, \
-                           or shorten `retention` so that finished items are removed sooner";
 
 /// A worker that waits for an item.
 struct WaitingWorker {
@@ -92,7 +88,7 @@ pub(super) struct QueueThread {
     last_event: u64,
     /// Why the queue could not be opened again.
     logged_errors: LoggedReasons,
-    /// Whether the last submission was refused because the Redis server had no free memory.
+    /// Whether the last submission was refused for lack of room.
     is_full: bool,
     /// Tokens and runtime for requests to another process that serves the queue.
     tokens: Tokens,
@@ -378,30 +374,10 @@ impl QueueThread {
         done.due.into_iter().chain(waits_end).min()
     }
 
-    /// Does what some requests need from a Redis server before their transaction. Submissions are refused and leave
-    /// the batch if its memory is full. For `fsck`, its records are repaired; returns their number.
+    /// Does what some requests need from the store before their transaction. For `fsck`, the records of a Redis server
+    /// are repaired; returns their number.
     fn prepare_store(&mut self, batch: &mut Vec<PendingRequest>) -> Result<u64> {
-        let adds_items = |pending: &PendingRequest| matches!(&pending.request, Request::Submit(submission) if !submission.items.is_empty());
-        if batch.iter().any(adds_items) {
-            let was_full = self.is_full;
-            self.is_full = !self.store.has_free_memory()?;
-            self.latest.statistics.lock().full_at = self.is_full.then(Instant::now);
-            if self.is_full && !was_full {
-                warn!(target: LOG_TARGET, "{MEMORY_FULL}");
-            }
-            if self.is_full
-                || self
-                    .store
-                    .dir()
-                    .is_some_and(|dir| disk::shortage(dir).is_some())
-            {
-                batch.insert(0, eviction_for(batch));
-            }
-            if self.is_full {
-                let submissions = batch.extract_if(.., |pending| adds_items(pending));
-                refuse(submissions.map(|pending| pending.response), MEMORY_FULL);
-            }
-        }
+        self.refuse_without_room(batch)?;
 
         let mut requests = batch.iter().map(|pending| &pending.request);
         if !requests.any(|request| matches!(request, Request::Check)) {
@@ -499,18 +475,6 @@ impl QueueThread {
             })
         });
         super::release(&self.returned_items)
-    }
-}
-
-/// A request that makes room for the items of a batch. No one waits for its response.
-fn eviction_for(batch: &[PendingRequest]) -> PendingRequest {
-    let items = batch.iter().map(|pending| match &pending.request {
-        Request::Submit(submission) => submission.items.len(),
-        _ => 0,
-    });
-    PendingRequest {
-        request: Request::Evict(items.sum::<usize>() * EVICTED_PER_ITEM),
-        response: oneshot::channel().0,
     }
 }
 

@@ -10,6 +10,7 @@ use durable_files::sync_dir;
 use redb::backends::FileBackend;
 use redb::{BackendError, Builder, ReadableTable, StorageBackend};
 
+use super::reserve::Unused;
 use super::{
     CACHE_BYTES, Disk, LOG_BYTES_MAX, META, OpenFiles, Recent, begin, check_format, open_file,
 };
@@ -100,6 +101,7 @@ fn open_saved(path: &Path) -> Result<(Disk, Vec<u8>)> {
         log: Wal::new(Discarded, LOG_BYTES_MAX, 0),
     };
     let copy = Disk {
+        unused: Unused::default(),
         open: Some(files),
         state: None,
     };
