@@ -43,6 +43,7 @@ use crate::own_files::{ATTEMPTS_DIR, BLOBS_DIR, mark_state_dir};
 use crate::protocol::source::Source;
 use crate::protocol::tokens::Tokens;
 use crate::protocol::traffic::{ApiTraffic, QueueTraffic};
+use crate::protocol::worker_name::own_file_system;
 use crate::server::api::{self, Api};
 use crate::server::broker::Broker;
 use crate::server::deps_reader::DepsReader;
@@ -66,8 +67,15 @@ const COLLECT_EVERY: Duration = Duration::from_mins(10);
 #[derive(Clone, Copy, Eq, PartialEq)]
 enum Role {
     Queue,
-    Worker,
+    Worker(Volume),
     Both,
+}
+
+/// Whether a worker in a container publishes only to volumes.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Volume {
+    Needed,
+    Optional,
 }
 
 /// Runs the command line, and returns the exit code of the process.
@@ -100,7 +108,10 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
             },
             OwnCommand::Make(args) => make::run(&loaded, args),
             OwnCommand::Serve => serve(&loaded, Role::Queue),
-            OwnCommand::Work(_) => serve(&loaded, Role::Worker),
+            OwnCommand::Work(args) if args.publishes_in_container => {
+                serve(&loaded, Role::Worker(Volume::Optional))
+            }
+            OwnCommand::Work(_) => serve(&loaded, Role::Worker(Volume::Needed)),
             OwnCommand::Install(args) => cli::install(&args.dir),
             OwnCommand::Shim(args) => shim(&loaded, &args.socket),
             OwnCommand::Export(args) => cli::export(&args.file, &loaded.args),
@@ -132,7 +143,7 @@ fn serve(loaded: &Loaded<Args>, role: Role) -> Result<ExitCode> {
     let state = args.state_dir()?;
     let config = match role {
         Role::Queue | Role::Both => Some(Config::load_with_deps(loaded.shared.config.as_deref())?),
-        Role::Worker => None,
+        Role::Worker(_) => None,
     };
     let tokens = args.read_tokens()?;
     if config
@@ -230,6 +241,11 @@ fn serve(loaded: &Loaded<Args>, role: Role) -> Result<ExitCode> {
     if role != Role::Queue {
         let mut machine = machine(args, &state)?;
         machine.stages = stages::chosen(loaded);
+        let is_beside_queue = pipeline
+            .file_system
+            .as_ref()
+            .is_none_or(|it| *it == own_file_system());
+        machine.needs_volume = role == Role::Worker(Volume::Needed) && !is_beside_queue;
         if let Err(error) = stages::check(&machine.stages, &pipeline) {
             return Ok(foreground::misconfigured(&error).into());
         }
@@ -496,6 +512,7 @@ fn machine(args: &Args, state: &Path) -> Result<Machine> {
         stages: Vec::new(),
         takes_items_ahead: false,
         is_alone: false,
+        needs_volume: false,
     })
 }
 

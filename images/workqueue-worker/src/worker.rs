@@ -91,6 +91,8 @@ pub(crate) struct Machine {
     pub(crate) takes_items_ahead: bool,
     /// Whether the queue belongs to one call of `make` or `run --each`, and has no other worker.
     pub(crate) is_alone: bool,
+    /// Whether results must go to a volume, because the queue would outlive this container and take them for done.
+    pub(crate) needs_volume: bool,
 }
 
 /// Content of `item.json` while an item waits for a slot. Such an item cannot be the cause of a crash.
@@ -212,6 +214,7 @@ impl Worker {
             http,
             runtime: Runtime::current(),
             is_service: !machine.is_alone,
+            needs_volume: machine.needs_volume,
         };
 
         let worker = Self {

@@ -75,6 +75,9 @@ pub(crate) enum OwnCommand {
 pub(crate) struct WorkArgs {
     #[arg(id = "stage", long, value_name = "STAGE", value_delimiter = ',', help = STAGES_HELP)]
     pub(crate) stages: Vec<StageName>,
+    /// Also publish to directories that are on no volume, and so are deleted with this container
+    #[arg(id = "publish-in-container", long, num_args = 0)]
+    pub(crate) publishes_in_container: bool,
 }
 
 #[derive(clap::Args, Debug)]

@@ -42,6 +42,7 @@ use crate::protocol::calls::{
 use crate::protocol::outcome::CallOutcome;
 use crate::protocol::reply::{Outage, REJECTED_CREDENTIALS_CODE, Unavailable};
 use crate::protocol::tokens::{Scope, Tokens};
+use crate::protocol::worker_name::own_file_system;
 use crate::server::broker::{Broker, WorkerList, release};
 use crate::storage::blobs::{Blobs, Inherited, OriginalInUse};
 use crate::transfer_pool::Sender;
@@ -180,6 +181,9 @@ impl Api {
                 if let Reply::Known(known) = &mut reply {
                     known.reads_deps |= reads_deps;
                     known.unused_edit = unused_edit.or(known.unused_edit.take());
+                }
+                if let Reply::Pipeline(pipeline) = &mut reply {
+                    pipeline.file_system = Some(own_file_system());
                 }
                 if let Reply::Pipeline(pipeline) = &mut reply
                     && !self.tokens.admit(headers, Scope::Work)

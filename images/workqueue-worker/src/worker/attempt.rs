@@ -98,6 +98,8 @@ pub(crate) struct Executors {
     pub(crate) runtime: tokio::runtime::Handle,
     /// Whether the worker runs until it is stopped, and so can wait for new credentials. That of `make` cannot.
     pub(crate) is_service: bool,
+    /// Whether an item waits instead of publishing into the container's own file system.
+    pub(crate) needs_volume: bool,
 }
 
 /// The result of an attempt, and what is known of its command.
@@ -143,6 +145,15 @@ struct NoRoom {
     name: PathBuf,
     bytes: u64,
 }
+
+/// Error: the results would be deleted with the worker's container.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{} is on no volume, so its results would be deleted with the worker's container; mount a volume there, or start \
+     the worker with --publish-in-container",
+    .0.display()
+)]
+struct NoVolume(PathBuf);
 
 /// Error: two collected files would have the same path.
 #[derive(Debug, thiserror::Error)]
@@ -241,6 +252,7 @@ impl Attempt<'_> {
         process: &mut Option<Persistent>,
         record: &mut Record,
     ) -> Result<Ended> {
+        self.ensure_volume()?;
         let (task, item) = self.prepare(process.is_some())?;
         if !self.confirm_copies() {
             return Ok(Ended::Stopped);
@@ -281,6 +293,21 @@ impl Attempt<'_> {
                     .run_item(&item, measured, task.timeout, stop, &mut record.log)
                     .with_context(|| place.run_failure())
             }
+        }
+    }
+
+    fn ensure_volume(&self) -> Result<(), NoVolume> {
+        let is_checked =
+            self.executors.needs_volume && self.run.bucket.is_none() && !self.item.partial;
+        match self
+            .run
+            .publish
+            .as_deref()
+            .filter(|_| is_checked)
+            .map(decoded_path)
+        {
+            Some(directory) if container::is_ephemeral(&directory) => Err(NoVolume(directory)),
+            _ => Ok(()),
         }
     }
 
@@ -613,7 +640,7 @@ fn judge_error(error: &anyhow::Error) -> AttemptResult {
     if error.is::<NameInProgram>() || error.is::<NameTaken>() {
         // Another attempt would have the same name.
         AttemptResult::Failed(text, Verdict::Dead)
-    } else if error.is::<NoRoom>() {
+    } else if error.is::<NoRoom>() || error.is::<NoVolume>() {
         AttemptResult::Failed(text, Verdict::Postponed)
     } else if has_errno(error, &FILE_ERRORS) {
         AttemptResult::FileError(text)

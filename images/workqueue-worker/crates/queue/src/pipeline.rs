@@ -31,6 +31,9 @@ pub struct Pipeline {
     pub version: String,
     /// All stages. Each stands after the stages whose files it needs.
     pub stages: Vec<Stage>,
+    /// Identifies the root file system of the process that has sent this reply, as the end of a worker's name does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file_system: Option<String>,
     /// Whom the queue notifies. Webhooks are secrets, so clients do not get them.
     #[serde(skip)]
     pub notify: Notify,
@@ -321,6 +324,7 @@ impl Pipeline {
             name: name.to_owned(),
             version: format!("{:016x}", hash(&text)),
             stages,
+            file_system: None,
             notify: Notify::default(),
             discards_unfinished: false,
             input_retention: None,

@@ -1,9 +1,12 @@
 //! The queue tells its clients when their results will not be what they expect.
 
-use serde_json::{Value, json};
-use testing::{Signal, http};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
 
-use crate::harness::{Served, assert_says};
+use serde_json::{Value, json};
+use testing::{Child, Signal, child, http, needs};
+
+use crate::harness::{Served, assert_says, program};
 
 const PIPELINE: &str = "stages: {copy: {run: [cp, '{in}', '{out}'], publish: results}}";
 
@@ -87,4 +90,35 @@ fn submit_warns_of_results_in_the_container_of_a_worker() {
         &served.ask(&["submit", "--wait", &input]),
         "results, which is in the worker's container",
     );
+}
+
+#[test]
+fn a_worker_in_another_container_publishes_only_to_a_volume() {
+    needs::namespaces(&["-rmu"]);
+    needs::program("mount");
+    for (flags, state) in [(&[][..], "delayed"), (&["--publish-in-container"], "done")] {
+        let served = Served::new(PIPELINE);
+        let _queue = served.start("serve", "queue", &[]);
+        let [root, worker] =
+            ["root", "worker"].map(|name| served.dir.path(name).display().to_string());
+        let work =
+            program(&[&["work", "--state", &worker, "--url", &served.url()], flags].concat());
+        // The worker gets a host name of its own, Podman's marker, and a root that has the directory of the results.
+        let script = r#"mkdir "$0" && mount --rbind / "$0" && mount -t tmpfs none "$0/run" &&
+            touch "$0/run/.containerenv" && hostname other && exec chroot "$0" "$@""#;
+        let mut work = child::through(&["unshare", "-rmu", "sh", "-c", script, &root], &work);
+        work.env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
+        let _worker = Child::start(work);
+        served.dir.write("in/a", "a");
+        served.submit("in", &[]);
+
+        let is_on_root =
+            served.dir.path("").metadata().unwrap().dev() == fs::metadata("/").unwrap().dev();
+        let state = if is_on_root { state } else { "done" };
+        served.until_count(state, 1);
+        if state == "delayed" {
+            assert_says(&served.ask(&["status"]), "results is on no volume");
+            assert!(served.dir.files("results").is_empty());
+        }
+    }
 }
