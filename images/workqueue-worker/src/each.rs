@@ -59,6 +59,8 @@ pub(crate) struct Each {
     command: Vec<String>,
     /// The command in the form that ids cover.
     command_in_ids: String,
+    /// The columns that the command uses.
+    used_keys: BTreeSet<String>,
     retry: Retry,
     timeout: Option<Duration>,
     pub(crate) prunes: bool,
@@ -136,13 +138,14 @@ impl Each {
             .as_ref()
             .filter(|_| !dry_run)
             .map(|path| JobLog::open(path).map(Mutex::new));
-        Ok(Some(Self {
+        let mut each = Self {
             input,
             output,
             filter: FileFilter::new(&args.filter)?,
             rows,
             command_in_ids: frozen::texts(&command),
             command,
+            used_keys: BTreeSet::new(),
             retry: Retry {
                 max: args.max_attempts,
                 base_ms: 200,
@@ -164,7 +167,9 @@ impl Each {
             progress: Mutex::default(),
             has_unreadable: AtomicBool::new(false),
             has_lost_output: AtomicBool::new(false),
-        }))
+        };
+        each.used_keys = each.pipeline().meta_keys();
+        Ok(Some(each))
     }
 
     /// The pipeline of the queue, which has one stage.
@@ -206,7 +211,7 @@ impl Each {
         };
         let queue = QueueSetup {
             pipeline: self.pipeline(),
-            has_unused_edit: false,
+            ..QueueSetup::default()
         };
         Call { request, queue }
     }

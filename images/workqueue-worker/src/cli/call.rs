@@ -42,6 +42,8 @@ struct SubmitterSteps<'a> {
     inputs: &'a mut [Input],
     previous_ids: PreviousIds,
     restarted: Restarted,
+    /// The keys that the pipeline uses. `None` if the queue does not check them.
+    used_keys: Option<BTreeSet<String>>,
 }
 
 impl Steps for SubmitterSteps<'_> {
@@ -70,7 +72,9 @@ impl Steps for SubmitterSteps<'_> {
     }
 
     async fn submit(&mut self, plan: &Plan) -> Result<Receipt> {
-        self.submitter.send_plan(plan, self.inputs).await
+        self.submitter
+            .send_plan(plan, self.inputs, self.used_keys.as_ref())
+            .await
     }
 
     async fn look_up(&mut self) -> Result<Vec<KnownSubmission>> {
@@ -102,6 +106,7 @@ impl Submitter {
         Ok(QueueSetup {
             pipeline: self.queue.ask_with_retries(&ask::Pipeline).await?,
             has_unused_edit: known.unused_edit.is_some(),
+            tracks_columns: known.tracks_columns,
         })
     }
 
@@ -197,6 +202,10 @@ impl Submitter {
             inputs,
             previous_ids,
             restarted: Restarted::default(),
+            used_keys: call
+                .queue
+                .tracks_columns
+                .then(|| call.queue.pipeline.meta_keys()),
         };
         let enqueued = call.enqueue(&mut steps).await?;
         steps.restarted.explain_unchecked();
@@ -206,19 +215,25 @@ impl Submitter {
         })
     }
 
-    /// Checks that rows have the columns that the commands of the first stages use.
+    /// Checks that rows have the columns that the first stages use. The queue checks the later ones, for which commands
+    /// can add keys.
     fn ensure_columns(&self, pipeline: &Pipeline, inputs: &[Input]) -> Result<()> {
         if !self.args.inputs.rows.has_format() {
             return Ok(());
         }
         for stage in pipeline.entries().map(|index| &pipeline[index]) {
-            let Some(run) = &stage.run else { continue };
-            let words = [run.command.clone(), run.env.values().cloned().collect()].concat();
+            let mut used: BTreeSet<&str> = stage.command_keys().collect();
+            used.extend(
+                stage
+                    .property_keys()
+                    .filter(|_| !self.args.inputs.rows.lines),
+            );
+            used.retain(|key| !stage.defaults.contains_key(*key));
             let rows = inputs.iter().filter_map(|input| match &input.origin {
                 Origin::Row(row) => Some((&**row, input.meta.clone())),
                 _ => None,
             });
-            let warnings = check_columns(&words, rows)
+            let warnings = check_columns(&used, rows)
                 .with_context(|| format!("nothing was submitted to stage {}", stage.name))?;
             for warning in warnings {
                 explain(&warning);

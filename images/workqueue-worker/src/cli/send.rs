@@ -3,6 +3,8 @@
 //! A batch is sent in parts, so a call that is interrupted leaves a submission that is open. The next call with these
 //! inputs finds that submission, and sends the rest.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, Result, ensure};
 use management::duration::millis;
 use queue::call::{Batch, InputKeys, Payload, Plan};
@@ -20,12 +22,20 @@ const FILES_MAX: usize = 500;
 /// A request gets no further files when their contents have this size.
 const REQUEST_BYTES: usize = 4 * 1024 * 1024;
 
+/// The keys of the metadata that the pipeline uses. `None` if the queue does not check them.
+type UsedKeys<'a> = Option<&'a BTreeSet<String>>;
+
 impl Submitter {
     /// Sends all batches of a plan, and prints how many inputs the queue has accepted.
-    pub(super) async fn send_plan(&self, plan: &Plan, inputs: &[Input]) -> Result<Receipt> {
+    pub(super) async fn send_plan(
+        &self,
+        plan: &Plan,
+        inputs: &[Input],
+        used_keys: UsedKeys<'_>,
+    ) -> Result<Receipt> {
         let mut receipt = Receipt::default();
         for batch in &plan.batches {
-            let sent = self.send(batch, inputs).await;
+            let sent = self.send(batch, inputs, used_keys).await;
             if batch.payload == Payload::Known {
                 sent.context("submitting the files that the queue knows already failed")?;
                 continue;
@@ -66,14 +76,22 @@ impl Submitter {
     }
 
     /// Sends a batch, and closes its submission unless that stays open.
-    async fn send(&self, batch: &Batch, inputs: &[Input]) -> Result<Receipt> {
+    async fn send(
+        &self,
+        batch: &Batch,
+        inputs: &[Input],
+        used_keys: UsedKeys<'_>,
+    ) -> Result<Receipt> {
         let files: Vec<&Input> = batch.inputs.iter().map(|at| &inputs[*at]).collect();
         let mut receipt = Receipt::default();
         let mut progress = management::Progress::new("files submitted", files.len());
         let blob_dir = unique_name();
         let mut sent = 0;
         loop {
-            let (count, accepted) = match self.send_part(batch, &files[sent..], &blob_dir).await {
+            let (count, accepted) = match self
+                .send_part(batch, &files[sent..], &blob_dir, used_keys)
+                .await
+            {
                 Err(error) if sent > 0 => {
                     return Err(error.context(format!(
                         "submission {} is not complete: the queue has {sent} of {} new files; repeat the command to \
@@ -103,6 +121,7 @@ impl Submitter {
         batch: &Batch,
         files: &[&Input],
         blob_dir: &str,
+        used_keys: UsedKeys<'_>,
     ) -> Result<(usize, Receipt)> {
         let part = &files[..part_length(files)];
         let contents = self.contents(part, blob_dir, batch.payload).await?;
@@ -126,6 +145,10 @@ impl Submitter {
             };
             if batch.has_fingerprints {
                 item.fingerprint = input.fingerprint();
+            }
+            if let Origin::Row(row) = &input.origin {
+                item.absent_columns =
+                    used_keys.and_then(|used| row.absent_columns(&input.meta, used));
             }
             let keys = InputKeys {
                 source: Some(input.source),

@@ -75,7 +75,7 @@ impl Submitter {
         if let Ok(pipeline) = self.queue.client.ask(ask::Pipeline).await {
             let setup = QueueSetup {
                 pipeline,
-                has_unused_edit: false,
+                ..QueueSetup::default()
             };
             self.new_call(setup, &Inputs::default())
                 .ensure_supported()?;

@@ -77,6 +77,7 @@ pub(super) fn read(name: String, field: &Field<'_>) -> Result<Stage, ConfigError
             memory: keys.memory.map_or(0, |bytes| bytes.0),
         },
         order,
+        defaults: keys.defaults,
     })
 }
 

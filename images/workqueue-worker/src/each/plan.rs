@@ -86,7 +86,8 @@ impl Each {
 
     fn plan_rows(&self, rows: &[Row]) -> Result<Vec<Planned>> {
         let columns = rows.iter().map(|row| (row, row.meta()));
-        for warning in check_columns(&self.command, columns).context(NOTHING)? {
+        let used = self.used_keys.iter().map(String::as_str).collect();
+        for warning in check_columns(&used, columns).context(NOTHING)? {
             self.display.message(&warning);
         }
         let planned = rows.iter().enumerate().map(|(index, row)| Planned {
@@ -99,6 +100,11 @@ impl Each {
     }
 
     fn plan_dir(&self) -> Result<Vec<Planned>> {
+        if let Some(key) = self.used_keys.first() {
+            bail!(
+                "{NOTHING}: the command has {{meta.{key}}}, but files have no metadata; add --lines, --csv or --jsonl"
+            );
+        }
         let found = walk(&self.input, &self.filter, &[&self.output])
             .with_context(|| format!("reading the directory {} failed", self.input.display()))?;
         walk::print_skipped(&found.skipped);
@@ -199,6 +205,11 @@ impl Each {
             && let Input::File { content, .. } = &planned.input
         {
             submitted.fingerprint = content.fingerprint(&self.path(planned));
+        }
+        if let Input::Row { index } = planned.input {
+            submitted.absent_columns = self
+                .row(index)
+                .absent_columns(&submitted.meta, &self.used_keys);
         }
         submitted
     }

@@ -15,7 +15,7 @@ use std::hash::BuildHasher;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::ArgGroup;
@@ -49,6 +49,8 @@ pub(crate) struct RowReader {
     /// Value of `--name`.
     name_template: Option<String>,
     rows: Vec<Row>,
+    /// The columns of the table that is being read.
+    columns: BTreeSet<String>,
     /// For the hash of each name: the index of its first row, and how many rows have it.
     names: HashMap<u64, (usize, u64)>,
 }
@@ -61,6 +63,8 @@ pub(crate) struct Table {
     /// The absolute path or the URL. Empty for a pipe.
     pub(crate) source: String,
     format: Format,
+    /// The columns of all rows, once these are read.
+    columns: OnceLock<BTreeSet<String>>,
 }
 
 /// A line or row that becomes an item.
@@ -143,6 +147,7 @@ impl RowReader {
             encoding: args.encoding,
             name_template: args.name.clone(),
             rows: Vec::new(),
+            columns: BTreeSet::new(),
             names: HashMap::new(),
         })
     }
@@ -169,9 +174,13 @@ impl RowReader {
             label: label.to_owned(),
             source: source.to_owned(),
             format: self.format,
+            columns: OnceLock::new(),
         });
-        self.add_table(&table, bytes)
-            .with_context(|| label.to_owned())
+        let result = self.add_table(&table, bytes);
+        table
+            .columns
+            .get_or_init(|| std::mem::take(&mut self.columns));
+        result.with_context(|| label.to_owned())
     }
 
     pub(crate) fn into_rows(mut self) -> Vec<Row> {
@@ -209,6 +218,8 @@ impl RowReader {
             .as_ref()
             .filter(|_| has_spelling)
             .and_then(|it| record.name_from(it, self.rows.len() + 1).ok());
+        self.columns
+            .extend(record.meta.into_iter().map(|(column, _)| column));
         self.rows.push(Row {
             // The copies have no spare capacity.
             name: name.as_str().to_owned(),
@@ -251,6 +262,14 @@ impl RowReader {
     }
 }
 
+// === impl Table ===
+
+impl Table {
+    fn has_column(&self, name: &str) -> bool {
+        self.columns.get().is_some_and(|it| it.contains(name))
+    }
+}
+
 // === impl Row ===
 
 impl Row {
@@ -264,6 +283,21 @@ impl Row {
                 .map(|it| it.meta)
                 .unwrap_or_default(),
         }
+    }
+
+    /// Of the columns that a pipeline has `used`, those that only other rows of the table have. `None` for a line.
+    pub(crate) fn absent_columns(
+        &self,
+        meta: &Meta,
+        used: &BTreeSet<String>,
+    ) -> Option<Vec<String>> {
+        let is_absent = |it: &&String| !meta.contains_key(*it) && self.table.has_column(it);
+        self.is_in_table()
+            .then(|| used.iter().filter(is_absent).cloned().collect())
+    }
+
+    fn is_in_table(&self) -> bool {
+        self.table.format != Format::Lines
     }
 
     pub(crate) fn name_in_id(&self) -> &str {
@@ -360,37 +394,35 @@ impl Record {
     }
 }
 
-/// Returns a warning for each file in which rows lack a column that a command uses.
+/// Returns a warning for each file in which rows lack a column that a stage has `used`.
 ///
 /// # Errors
-/// No row has the column, as after a typing error or in a table without its header.
+/// No row of a table has the column, as after a typing error or in a table without its header.
 pub(crate) fn check_columns<'a>(
-    command: &[String],
+    used: &BTreeSet<&str>,
     rows: impl Iterator<Item = (&'a Row, Meta)>,
 ) -> Result<Vec<String>> {
-    let used: BTreeSet<&str> = command
-        .iter()
-        .flat_map(|word| word.split("{meta.").skip(1))
-        .filter_map(|rest| Some(rest.split_once('}')?.0))
-        .collect();
-    let mut columns = BTreeSet::new();
     let mut gaps: BTreeMap<(&str, &str), Vec<&Row>> = BTreeMap::new();
     for (row, meta) in rows {
         for column in used.iter().filter(|column| !meta.contains_key(**column)) {
+            if !row.table.has_column(column) {
+                let columns = meta
+                    .keys()
+                    .chain(row.table.columns.get().into_iter().flatten());
+                bail!(
+                    "{{meta.{column}}} is used, but the rows have only {}; correct that name or the header of {}",
+                    placeholders(BTreeSet::from_iter(columns).into_iter()),
+                    row.table.label
+                );
+            }
             gaps.entry((&row.table.label, column))
                 .or_default()
                 .push(row);
         }
-        columns.extend(meta.into_iter().map(|(column, _)| column));
     }
 
     let mut warnings = Vec::new();
     for ((_, column), rows) in gaps {
-        ensure!(
-            columns.is_empty() || columns.contains(column),
-            "the command has {{meta.{column}}}, but the rows have only {}; correct the command or the header",
-            placeholders(columns.iter())
-        );
         let others = match rows.len() - 1 {
             0 => String::new(),
             1 => format!(" (so does line {})", rows[1].line),

@@ -93,6 +93,9 @@ pub struct Item {
     /// Metadata of the item.
     #[serde(default, skip_serializing_if = "Meta::is_empty")]
     pub meta: Meta,
+    /// For a row of a table and what follows from it: the columns that other rows have, and this one lacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub absent_columns: Option<Vec<String>>,
     /// Value of the stage's `key`. Items with different keys take turns.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub key: String,

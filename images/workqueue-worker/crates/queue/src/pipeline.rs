@@ -15,6 +15,7 @@ use crate::item::{Item, Meta};
 use crate::name::hash;
 use crate::notify::Notify;
 
+mod meta_keys;
 mod position;
 pub(crate) mod shape;
 mod version;
@@ -77,6 +78,9 @@ pub struct Stage {
     // The default is left out, so that a pipeline without this key has the same version in all releases.
     #[serde(default, skip_serializing_if = "Order::is_natural")]
     pub order: Order,
+    /// Values for the keys of the metadata that an item may lack.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub defaults: BTreeMap<String, String>,
 }
 
 /// How the names of collected files are sorted.
@@ -498,10 +502,9 @@ pub fn text(meta: &Meta, name: &str) -> String {
 // === impl Condition ===
 
 impl Condition {
-    /// Whether an item fulfils the condition.
-    #[must_use]
-    pub fn holds(&self, item: &Item) -> bool {
-        let value = self.of.of(item);
+    /// Whether an item fulfils this condition of a stage.
+    pub(crate) fn holds(&self, stage: &Stage, item: &Item) -> bool {
+        let value = stage.value_of(&self.of, item);
         self.not != self.patterns.iter().any(|pattern| matches(pattern, &value))
     }
 }

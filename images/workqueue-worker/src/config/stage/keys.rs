@@ -38,6 +38,10 @@ pub(crate) struct StageKeys {
     pub(super) retry: RetryKeys,
     /// Property that groups items for fair scheduling: `name`, `root`, `run` or `meta.X`.
     pub(super) key: Option<PropertyValue>,
+    /// Values for the keys `meta.X` that an item may lack, such as `{lang: eng}`. Without one, such an item
+    /// [fails](inputs.md#csv-and-json-lines).
+    #[serde(default)]
+    pub(super) defaults: BTreeMap<String, String>,
     /// Maximum number of running items per key. With 1, they run in order (FIFO).
     pub(super) concurrency: Option<Number<1, 1_000_000>>,
     /// Rate limit for starting items, per second (`0.5`) or per unit (`30/m`, `1000/h`).

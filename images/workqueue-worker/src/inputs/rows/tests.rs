@@ -147,11 +147,11 @@ fn names_from_columns_must_differ_and_stay_in_their_directory() {
 fn a_command_cannot_use_a_column_that_no_row_has() {
     let rows = read(&["--csv"], CLEAN).unwrap();
     let check =
-        |word: &str| check_columns(&[word.to_owned()], rows.iter().map(|row| (row, row.meta())));
-    check("{meta.id}-{meta.note}").unwrap();
-    let error = check("{meta.id}-{meta.Note}").unwrap_err().to_string();
+        |word: &str| check_columns(&[word].into(), rows.iter().map(|row| (row, row.meta())));
+    check("note").unwrap();
+    let error = check("Note").unwrap_err().to_string();
     assert!(
-        error.contains("{meta.Note}, but the rows have only {meta.id}, {meta.note}"),
+        error.contains("{meta.Note} is used, but the rows have only {meta.id}, {meta.note}"),
         "{error}"
     );
 }
@@ -201,9 +201,9 @@ fn quoted_values_in_tsv_do_not_depend_on_other_rows() {
 fn a_row_without_a_used_column_gets_a_warning() {
     let rows = read(&["--jsonl"], "{\"a\": 1, \"b\": 2}\n\n{\"b\": 2}\n").unwrap();
     let check =
-        |word: &str| check_columns(&[word.to_owned()], rows.iter().map(|row| (row, row.meta())));
-    assert!(check("{meta.b}").unwrap().is_empty());
-    assert!(check("{meta.a}").unwrap()[0].contains("t: line 3 lacks the column \"a\""));
+        |word: &str| check_columns(&[word].into(), rows.iter().map(|row| (row, row.meta())));
+    assert!(check("b").unwrap().is_empty());
+    assert!(check("a").unwrap()[0].contains("t: line 3 lacks the column \"a\""));
 }
 
 #[test]

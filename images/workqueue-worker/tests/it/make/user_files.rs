@@ -69,7 +69,10 @@ fn prune_keeps_an_input_that_was_also_an_output() {
 #[test]
 fn prune_deletes_only_for_the_same_path_and_metadata() {
     let dir = Dir::new();
-    write_stages(&dir, &[("report", REPORT, "publish: out")]);
+    write_stages(
+        &dir,
+        &[("report", REPORT, "publish: out, defaults: {size: ''}")],
+    );
     for (month, content, flags, expected) in [
         ("jan", "1", "", "1"),
         ("feb", "2", "", "1 2"),

@@ -68,12 +68,14 @@ pub enum Repeat {
 }
 
 /// The pipeline that a queue runs, and the state of its configuration.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct QueueSetup {
     /// The pipeline in use.
     pub pipeline: Pipeline,
     /// Whether the configuration file has another pipeline, which the queue has rejected or not loaded.
     pub has_unused_edit: bool,
+    /// Whether the queue accepts `absent_columns`.
+    pub tracks_columns: bool,
 }
 
 /// Why a call submits nothing.

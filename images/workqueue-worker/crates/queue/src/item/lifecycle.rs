@@ -26,6 +26,7 @@ impl Item {
             place,
             name,
             meta,
+            absent_columns,
             priority,
             origin,
             // These settings apply only to the submitted item. `for_replay` and `for_rerouting` keep some of them.
@@ -77,6 +78,7 @@ impl Item {
             place: place.clone(),
             name: name.clone(),
             meta: meta.clone(),
+            absent_columns: absent_columns.clone(),
             priority: *priority,
             origin: origin.clone(),
             ..Self::default()
@@ -131,6 +133,7 @@ impl Item {
             name: _,
             files: _,
             meta: _,
+            absent_columns: _,
             key: _,
             priority: _,
             remember: _,
@@ -205,6 +208,7 @@ impl Item {
             name: _,
             files: _,
             meta: _,
+            absent_columns: _,
             key: _,
             priority: _,
             remember: _,

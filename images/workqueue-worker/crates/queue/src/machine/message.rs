@@ -228,6 +228,9 @@ pub struct Known {
     /// Always true. Clients refuse a queue that lacks this member, because it is too old for them.
     #[serde(default)]
     pub tracks_files: bool,
+    /// Always true. A queue that lacks this member refuses `absent_columns`.
+    #[serde(default)]
+    pub tracks_columns: bool,
     /// In the response to a request without ids: whether the queue is still reading the files of `deps`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reads_deps: bool,
@@ -324,6 +327,10 @@ pub struct Submitted {
     /// Metadata for commands, conditions and keys.
     #[serde(default)]
     pub meta: Meta,
+    /// Marks a row of a table, and lists the columns that other rows have, and this one lacks. Commands and conditions
+    /// may use those, and get an empty text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub absent_columns: Option<Vec<String>>,
     /// Priority from 0 to 9. Each step doubles the share of starts.
     #[serde(default)]
     pub priority: u64,

@@ -80,6 +80,7 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
         let rerun = call.rerun_for(transaction, &submitted)?;
         let version = submitted.version.take();
         let mut item = fresh(submitted, &name, transaction.now);
+        update_columns(transaction, &item)?;
         if rerun.joins || rerun.repeats || version.as_ref().is_some_and(|it| it.renews) {
             call.replay(transaction, &item.id, &rerun)?;
         }
@@ -126,6 +127,24 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
         call.inheritance.apply(transaction, &name)?;
     }
     Ok(Reply::Submitted(receipt))
+}
+
+/// Tells the items of a known row which columns its table has now.
+fn update_columns(transaction: &mut Transaction<'_>, submitted: &Item) -> Result<()> {
+    let columns = &submitted.absent_columns;
+    if columns.is_none()
+        || transaction
+            .view()
+            .item(&submitted.id)?
+            .is_none_or(|it| it.absent_columns == *columns)
+    {
+        return Ok(());
+    }
+    for mut item in transaction.view().family(&submitted.id)? {
+        item.absent_columns.clone_from(columns);
+        transaction.update(&item)?;
+    }
+    Ok(())
 }
 
 /// Gives a known item the fingerprint and the `remember` with which it was submitted again.
@@ -220,6 +239,7 @@ fn fresh(submitted: Submitted, run: &SubmissionName, now: WallMs) -> Item {
         name: name.unwrap_or_default(),
         files: submitted.files.into(),
         meta: submitted.meta,
+        absent_columns: submitted.absent_columns,
         priority: submitted.priority,
         due_at: in_ms(submitted.delay_ms),
         expires_at: in_ms(submitted.ttl_ms),

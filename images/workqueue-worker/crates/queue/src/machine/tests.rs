@@ -5,6 +5,7 @@ mod deps;
 mod edits;
 mod expiry;
 mod front_ends;
+mod meta_keys;
 mod order;
 mod random_edits;
 mod rare_edits;

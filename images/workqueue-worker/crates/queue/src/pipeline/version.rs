@@ -29,7 +29,7 @@ impl Pipeline {
 
             // Items pass a stage without a command at once, so its settings belong to the stage before it.
             if passes_on(stage) {
-                routes[at.index()] = json!([stage.kind, successors]);
+                routes[at.index()] = with_defaults(json!([stage.kind, successors]), stage);
             }
             let command = result_settings(stage, deps);
             let mut version = json!([command, routes[at.index()], successors]).to_string();
@@ -54,6 +54,14 @@ fn passes_on(stage: &Stage) -> bool {
     stage.kind != Kind::Run && stage.run.is_none()
 }
 
+/// A stage without `defaults` has the same version in all releases.
+fn with_defaults(settings: Value, stage: &Stage) -> Value {
+    match stage.defaults.is_empty() {
+        true => settings,
+        false => json!([settings, stage.defaults]),
+    }
+}
+
 /// The settings of a command that can change its results. Limits and pauses are not among them.
 fn result_settings(stage: &Stage, deps: &DepDigests) -> Option<Value> {
     let run = stage.run.as_ref()?;
@@ -66,6 +74,7 @@ fn result_settings(stage: &Stage, deps: &DepDigests) -> Option<Value> {
         run.env,
         run.publish
     ]);
+    let settings = with_defaults(settings, stage);
     // A stage without these keys has the same version in all releases.
     if run.deps.is_empty() && !run.keep_names {
         return Some(settings);

@@ -85,7 +85,8 @@ impl Transaction<'_> {
                 self.finish(at, item, State::Cancelled)?;
                 continue;
             }
-            if let Some(failure) = self.publications().overwritten_input(&item)? {
+            let overwritten = self.publications().overwritten_input(&item)?;
+            if let Some(failure) = stage.missing_key(&item).or(overwritten) {
                 // No worker makes this attempt.
                 item.worker = WorkerName::default();
                 self.failed(at, item, failure)?;
@@ -100,6 +101,7 @@ impl Transaction<'_> {
             self.set_state(at, &mut item, State::Leased, now.ticks())?;
             self.leases
                 .renew(Lease::new(at, item.clone()), &self.layout.pipeline, now);
+            stage.add_defaults(&mut item);
             return Ok(Some(item));
         }
     }

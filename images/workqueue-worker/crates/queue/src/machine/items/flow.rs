@@ -81,17 +81,28 @@ impl Transaction<'_> {
 
     /// Gives an item to a stage.
     pub(crate) fn deliver(&mut self, stage: StagePosition, item: Item) -> Result<()> {
-        let pipeline = &self.layout.pipeline;
-        match &pipeline[stage].kind {
+        let settings = &self.layout.pipeline[stage];
+        if !settings.stores_inputs()
+            && let Some(failure) = settings.missing_key(&item)
+        {
+            // The `join` and `reduce` stages must treat this like any other failure.
+            return match self.count_in(stage, item)? {
+                Some(item) => self.failed(stage, item, failure),
+                None => Ok(()),
+            };
+        }
+        match &settings.kind {
             Kind::Run => self.insert(stage, item),
-            Kind::Filter(when) if when.holds(&item) => self.pass_on(stage, None, item),
+            Kind::Filter(when) if when.holds(settings, &item) => self.pass_on(stage, None, item),
             Kind::Filter(_) => Ok(()),
-            Kind::Split(ports) => match ports.iter().find(|(_, when)| when.holds(&item)) {
-                Some((port, _)) => self.pass_on(stage, Some(port), item),
-                None => self.count_unrouted(stage, &item),
-            },
+            Kind::Split(ports) => {
+                match ports.iter().find(|(_, when)| when.holds(settings, &item)) {
+                    Some((port, _)) => self.pass_on(stage, Some(port), item),
+                    None => self.count_unrouted(stage, &item),
+                }
+            }
             Kind::Shard { by, ports } => {
-                let port = hash(&by.of(&item)) % ports;
+                let port = hash(&settings.value_of(by, &item)) % ports;
                 self.pass_on(stage, Some(&port.to_string()), item)
             }
             Kind::Gather { .. } => self.gather(stage, item),
@@ -133,13 +144,21 @@ impl Transaction<'_> {
 
     /// Adds an item for the command of a stage.
     pub(crate) fn insert(&mut self, stage: StagePosition, item: Item) -> Result<()> {
-        let Some(mut item) = self.admit(stage, item)? else {
+        let Some(mut item) = self.count_in(stage, item)? else {
             return Ok(());
         };
-        self.enter_groups(stage, &item)?;
         item.turn = self.next_turn(stage, &item)?;
-        self.change_submissions(&item, |run| run.left += 1)?;
         self.enqueue(stage, item)
+    }
+
+    /// Does the same as [`Self::admit`], and makes the item's groups and submissions wait for it.
+    fn count_in(&mut self, stage: StagePosition, item: Item) -> Result<Option<Item>> {
+        let Some(item) = self.admit(stage, item)? else {
+            return Ok(None);
+        };
+        self.enter_groups(stage, &item)?;
+        self.change_submissions(&item, |run| run.left += 1)?;
+        Ok(Some(item))
     }
 
     /// Adds an item that needs no command.
@@ -171,7 +190,11 @@ impl Transaction<'_> {
         item.created_in = self.layout.shapes.current();
         item.routed_in = self.layout.shapes.current();
         item.epoch = self.summary.epoch_min();
-        item.key = at.key.as_ref().map(|key| key.of(&item)).unwrap_or_default();
+        item.key = at
+            .key
+            .as_ref()
+            .map(|key| at.value_of(key, &item))
+            .unwrap_or_default();
         Ok(Some(item))
     }
 }

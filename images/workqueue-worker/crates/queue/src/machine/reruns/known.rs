@@ -81,6 +81,7 @@ pub(crate) fn known(transaction: &mut Transaction<'_>, ids: &[ItemId]) -> Result
         tracks_versions: true,
         tracks_outputs: true,
         tracks_files: true,
+        tracks_columns: true,
         reads_deps: false,
         unused_edit: None,
     }))

@@ -82,7 +82,12 @@ pub(super) fn try_again(transaction: &mut Transaction<'_>, id: &ItemId) -> Resul
     let Some(stage) = transaction.layout.stage_of(&item) else {
         return Ok(());
     };
-    if item.is_mixed_join() {
+    // The stage of a `reduce`'s own result, or of an item that a worker has had, was of another kind when that failed.
+    let was_not_routed = item.state == State::Dead
+        && item.worker.is_empty()
+        && !(item.is_of_reduce() && item.id == item.root)
+        && !transaction.layout.pipeline[stage].stores_inputs();
+    if item.is_mixed_join() || was_not_routed {
         return reroute_input(transaction, &item.root);
     }
 
@@ -102,7 +107,7 @@ pub(super) fn try_again(transaction: &mut Transaction<'_>, id: &ItemId) -> Resul
     Ok(())
 }
 
-/// Sends the input of a mixed `join` through the current pipeline. Results that still fit are kept.
+/// Sends the input of a mixed `join`, or of a condition that has lacked its key, through the current pipeline. Results that still fit are kept.
 fn reroute_input(transaction: &mut Transaction<'_>, root: &ItemId) -> Result<()> {
     let Some(root) = transaction.view().item(root)? else {
         return Ok(());

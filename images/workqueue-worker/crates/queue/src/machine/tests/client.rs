@@ -79,7 +79,7 @@ impl<'a> Client<'a> {
             request: self.request.clone(),
             queue: QueueSetup {
                 pipeline: self.project.bench.queue.pipeline().clone(),
-                has_unused_edit: false,
+                ..QueueSetup::default()
             },
         };
         if self.is_each() {
