@@ -11,6 +11,7 @@ mod lookup;
 pub(crate) mod make;
 mod policy;
 mod restart;
+mod rows;
 pub(crate) mod scale;
 mod send;
 mod sources;

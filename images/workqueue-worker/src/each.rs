@@ -8,6 +8,7 @@ mod own_edits;
 mod owners;
 mod plan;
 pub(crate) mod previous_calls;
+mod row_files;
 mod rows;
 mod steps;
 
@@ -37,6 +38,7 @@ pub(crate) use self::steps::EachSteps;
 use crate::config::RunArgs;
 use crate::display::Display;
 use crate::failure::{is_retried, with_last_line};
+use crate::inputs::named_files::{NamedFiles, Rules};
 use crate::inputs::rows::Row;
 use crate::inputs::walk::FileFilter;
 use crate::protocol::outcome::CallOutcome;
@@ -61,6 +63,9 @@ pub(crate) struct Each {
     command_in_ids: String,
     /// The columns that the command uses.
     used_keys: BTreeSet<String>,
+    named_files: NamedFiles,
+    /// Whether another row can have the name of an earlier one.
+    has_numbered_names: bool,
     retry: Retry,
     timeout: Option<Duration>,
     pub(crate) prunes: bool,
@@ -146,6 +151,8 @@ impl Each {
             command_in_ids: frozen::texts(&command),
             command,
             used_keys: BTreeSet::new(),
+            named_files: NamedFiles::default(),
+            has_numbered_names: args.rows.has_numbered_names(),
             retry: Retry {
                 max: args.max_attempts,
                 base_ms: 200,
@@ -169,6 +176,14 @@ impl Each {
             has_lost_output: AtomicBool::new(false),
         };
         each.used_keys = each.pipeline().meta_keys();
+        if args.rows.has_table() {
+            let rules = Rules {
+                compares_times: true,
+                sees_all_files: true,
+                repeats: args.again,
+            };
+            each.named_files = NamedFiles::new(&each.pipeline(), rules);
+        }
         Ok(Some(each))
     }
 

@@ -3,5 +3,6 @@
 pub(crate) mod deps;
 pub(crate) mod digest_cache;
 pub(crate) mod fingerprint;
+pub(crate) mod named_files;
 pub(crate) mod rows;
 pub(crate) mod walk;

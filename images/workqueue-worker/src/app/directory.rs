@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -74,8 +75,8 @@ struct EachJob {
     state: PathBuf,
     /// Whether the previous call was killed, so that this one continues it.
     is_restart: bool,
-    /// Whether files are skipped that a user may have saved during their commands.
-    skips_edited: bool,
+    /// Whether inputs are skipped although their results may be outdated, because files were edited or lost.
+    has_doubts: AtomicBool,
     /// Outputs from before this time belong to another command line.
     command_since: WallMs,
     notify_proxy: Option<NotifyProxy>,
@@ -130,6 +131,7 @@ pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
     if has_history {
         compare_with_known(&each, &mut planned, broker)?;
     }
+    each.compare_rows(&planned, broker)?;
     // The worker must not begin with files of an earlier call.
     runtime.block_on(forget_others(&planned, broker))?;
     let count_others = |state| runtime.block_on(count_others(&planned, broker, state));
@@ -147,7 +149,7 @@ pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
         command_since: command_since(&each, &state, broker)?,
         notify_proxy: loaded.args.notify_proxy.clone(),
         is_restart: runtime.block_on(was_killed(&each, broker, opened_at))?,
-        skips_edited: each.settle_edits(&planned)?,
+        has_doubts: AtomicBool::new(each.settle_edits(&planned)?),
         check: Mutex::new(OutputCheck::below(&each.output)),
         each,
         session: session.clone(),
@@ -278,6 +280,9 @@ impl Job for EachJob {
     async fn finish(&self) -> Result<u8> {
         let broker = &self.session.broker;
         name_crashing_items(&self.each, broker).await?;
+        self.each.display.finish();
+        let lacks_files = self.each.update_rows(broker).await?;
+        self.has_doubts.fetch_or(lacks_files, Ordering::Relaxed);
         let Some(submitted) = self
             .submitted
             .as_ref()
@@ -293,7 +298,6 @@ impl Job for EachJob {
             Examined::Finished,
         )
         .await?;
-        self.each.display.finish();
         let check = std::mem::take(&mut *self.check.lock());
         check.report(broker, Some(&self.state)).await?;
         let status = broker.ask(ask::Status).await?;
@@ -416,7 +420,9 @@ impl EachJob {
         self.each.call(0).conclude(&call::Ending {
             dead: outcome.dead,
             left: outcome.left,
-            lacks_results: outcome.cancelled > 0 || self.skips_edited || self.each.has_unreadable(),
+            lacks_results: outcome.cancelled > 0
+                || self.has_doubts.load(Ordering::Relaxed)
+                || self.each.has_unreadable(),
             ..call::Ending::default()
         })
     }

@@ -17,12 +17,13 @@ use queue::pipeline::Pipeline;
 use queue::{ItemId, Known, Receipt, Series, SubmissionName, ask};
 
 use super::Submitter;
-use super::inputs::{Input, Inputs, Origin};
+use super::inputs::{Input, Inputs};
 use super::policy::Policy;
 use super::restart::Restarted;
 use super::send::unique_name;
 use super::wait::AwaitedItems;
 use crate::frozen;
+use crate::inputs::named_files::NamedFiles;
 use crate::inputs::rows::check_columns;
 use crate::print::explain;
 use crate::protocol::reply::unless_refused;
@@ -32,6 +33,7 @@ use crate::rerun::obsolete::{Examined, Obsolete};
 pub(super) struct CallState {
     pub(super) enqueued: Enqueued,
     pub(super) restarted: Restarted,
+    pub(super) named_files: NamedFiles,
 }
 
 /// For the position of each input that a watcher has submitted before: the id that the input had then.
@@ -42,6 +44,7 @@ struct SubmitterSteps<'a> {
     inputs: &'a mut [Input],
     previous_ids: PreviousIds,
     restarted: Restarted,
+    named_files: NamedFiles,
     /// The keys that the pipeline uses. `None` if the queue does not check them.
     used_keys: Option<BTreeSet<String>>,
 }
@@ -53,7 +56,14 @@ impl Steps for SubmitterSteps<'_> {
         } = self;
         let pipeline = &call.queue.pipeline;
         submitter.ensure_columns(pipeline, inputs)?;
-        let mut known = submitter.compare_with_known(inputs).await?;
+        let mut known = match self.named_files.is_empty() {
+            true => submitter.compare_with_known(inputs).await?,
+            false => {
+                submitter
+                    .compare_rows(inputs, &mut self.named_files)
+                    .await?
+            }
+        };
         submitter.restore_blobs(inputs, &mut known).await?;
 
         // The queue lacks a record of the other version if an older binary has served it.
@@ -202,6 +212,7 @@ impl Submitter {
             inputs,
             previous_ids,
             restarted: Restarted::default(),
+            named_files: self.named_files(&call),
             used_keys: call
                 .queue
                 .tracks_columns
@@ -212,6 +223,7 @@ impl Submitter {
         Ok(CallState {
             enqueued,
             restarted: steps.restarted,
+            named_files: steps.named_files,
         })
     }
 
@@ -229,10 +241,9 @@ impl Submitter {
                     .filter(|_| !self.args.inputs.rows.lines),
             );
             used.retain(|key| !stage.defaults.contains_key(*key));
-            let rows = inputs.iter().filter_map(|input| match &input.origin {
-                Origin::Row(row) => Some((&**row, input.meta.clone())),
-                _ => None,
-            });
+            let rows = inputs
+                .iter()
+                .filter_map(|input| Some((input.row()?, input.meta.clone())));
             let warnings = check_columns(&used, rows)
                 .with_context(|| format!("nothing was submitted to stage {}", stage.name))?;
             for warning in warnings {
@@ -258,6 +269,8 @@ impl Submitter {
             self.refresh_queue().await?;
         }
 
+        self.update_rows(state, &inputs.files).await?;
+        let lacks_files = state.named_files.explain_lost();
         let known = self.look_up(&inputs.files).await?;
         // The warnings concern the file system of the workers. For `make`, that is the user's own.
         if !self.queue.policy.shares_files_with_worker() {
@@ -270,7 +283,7 @@ impl Submitter {
         let mut ending = Ending {
             dead: tally.items.dead,
             left: tally.items.left,
-            lacks_results: tally.lacks_results(),
+            lacks_results: tally.lacks_results() || lacks_files,
             awaited: Vec::new(),
             known,
         };
@@ -305,6 +318,9 @@ impl Submitter {
         let ids: Vec<&ItemId> = inputs.files.iter().map(|input| &input.id).collect();
         let mut obsolete = Obsolete::find(&self.queue, &ids, Path::new(""), examined).await?;
         obsolete.spare(inputs.paths());
+        if self.args.inputs.rows.has_numbered_names() {
+            obsolete.retain_same_versions();
+        }
         Ok(obsolete)
     }
 

@@ -133,6 +133,13 @@ impl Input {
         }
     }
 
+    pub(super) fn row(&self) -> Option<&Row> {
+        match &self.origin {
+            Origin::Row(row) => Some(row),
+            Origin::File(..) | Origin::Object(..) => None,
+        }
+    }
+
     pub(super) fn is_from_pipe(&self) -> bool {
         match &self.origin {
             Origin::File(_, content) => content.is_none(),

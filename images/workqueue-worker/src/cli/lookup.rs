@@ -48,7 +48,7 @@ impl Submitter {
     }
 
     /// `visit` gets the position of each known input, with the queue's reply.
-    async fn look_up_and_visit(
+    pub(super) async fn look_up_and_visit(
         &self,
         inputs: &[Input],
         mut visit: impl FnMut(usize, &KnownItem),

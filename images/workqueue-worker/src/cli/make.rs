@@ -133,6 +133,7 @@ impl Make {
         };
         command.explain_prune(&self.pipeline);
         command.exclude_outputs(&mut self.inputs).await?;
+        command.explain_left_behind(&self.pipeline, &self.inputs.files);
         let repeats = self.args.again || self.args.from.is_some();
         let orphans = if self.args.prune || repeats {
             self.ledger.orphans(&self.inputs.files)?

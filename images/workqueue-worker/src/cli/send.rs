@@ -76,7 +76,7 @@ impl Submitter {
     }
 
     /// Sends a batch, and closes its submission unless that stays open.
-    async fn send(
+    pub(super) async fn send(
         &self,
         batch: &Batch,
         inputs: &[Input],
@@ -146,7 +146,8 @@ impl Submitter {
             if batch.has_fingerprints {
                 item.fingerprint = input.fingerprint();
             }
-            if let Origin::Row(row) = &input.origin {
+            if let Some(row) = input.row() {
+                item.fingerprint = row.files.fingerprint.to_string();
                 item.absent_columns =
                     used_keys.and_then(|used| row.absent_columns(&input.meta, used));
             }

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use queue::ask;
-use queue::call::{Pruning, Reason};
+use queue::call::{CallResult, Pruning, Reason};
 use queue::name::hash;
 use queue::pipeline::Pipeline;
 
@@ -48,9 +48,14 @@ impl Submitter {
             let awaited = AwaitedItems::new(&call.enqueued.awaited, &inputs.files);
             self.wait_and_conclude(&call, &awaited, &inputs).await?.0
         } else {
-            call.enqueued.leave()
+            let mut conclusion = call.enqueued.leave();
+            if call.named_files.explain_lost() {
+                conclusion.result = CallResult::Failure;
+            }
+            conclusion
         };
         self.report(&call, &conclusion, None).await?;
+        self.explain_left_behind(&pipeline, &inputs.files);
         if conclusion.pruning != Pruning::Skip {
             let obsolete = self.obsolete(&inputs, Examined::Finished).await?;
             obsolete.settle(conclusion.pruning)?;

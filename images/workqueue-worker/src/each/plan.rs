@@ -13,7 +13,7 @@ use command_quoting::NameInProgram;
 use queue::call::{Batch, InputKeys};
 use queue::id::shortened_input_id;
 use queue::name::{decoded_path, encoded_path, hash};
-use queue::{Content, File, Item, ItemId, Meta, Submitted};
+use queue::{Again, Content, File, Item, ItemId, Meta, Submitted};
 
 use super::Each;
 use super::own_edits::{Author, Edit};
@@ -53,6 +53,13 @@ impl Planned {
         matches!(self.edit.as_deref(), Some((_, edit)) if edit.author == Author::Unknown)
     }
 
+    pub(super) fn row_index(&self) -> Option<usize> {
+        match self.input {
+            Input::Row { index } => Some(index),
+            Input::File { .. } => None,
+        }
+    }
+
     /// How many bytes must be read for the input's fingerprint.
     pub(crate) fn unread_bytes(&self) -> u64 {
         match &self.input {
@@ -90,13 +97,17 @@ impl Each {
         for warning in check_columns(&used, columns).context(NOTHING)? {
             self.display.message(&warning);
         }
-        let planned = rows.iter().enumerate().map(|(index, row)| Planned {
+        Ok((0..rows.len()).map(|index| self.plan_row(index)).collect())
+    }
+
+    pub(super) fn plan_row(&self, index: usize) -> Planned {
+        let row = self.row(index);
+        Planned {
             id: self.register(self.plain_id(row.name_in_id(), &row.text)),
             input: Input::Row { index },
             at_rest: true,
             edit: None,
-        });
-        Ok(planned.collect())
+        }
     }
 
     fn plan_dir(&self) -> Result<Vec<Planned>> {
@@ -206,15 +217,15 @@ impl Each {
         {
             submitted.fingerprint = content.fingerprint(&self.path(planned));
         }
-        if let Input::Row { index } = planned.input {
-            submitted.absent_columns = self
-                .row(index)
-                .absent_columns(&submitted.meta, &self.used_keys);
+        if let Some(row) = planned.row_index().map(|index| self.row(index)) {
+            submitted.absent_columns = row.absent_columns(&submitted.meta, &self.used_keys);
+            submitted.fingerprint = row.files.fingerprint.to_string();
+            submitted.again = row.files.has_changed.then_some(Again::All);
         }
         submitted
     }
 
-    fn without_fingerprint(&self, planned: &Planned) -> Submitted {
+    pub(super) fn without_fingerprint(&self, planned: &Planned) -> Submitted {
         let (size, content, meta) = match planned.input {
             Input::File { size, .. } => {
                 let path = encoded_path(&self.path(planned));

@@ -122,6 +122,9 @@ pub(crate) async fn obsolete_outputs(
     let ids: Vec<&ItemId> = planned.iter().map(|it| &it.id).collect();
     let mut obsolete = Obsolete::find(broker, &ids, &each.output, examined).await?;
     obsolete.retain(|file| file.at >= since);
+    if each.has_numbered_names {
+        obsolete.retain_same_versions();
+    }
     // IN may lie in OUT.
     obsolete.spare(
         planned

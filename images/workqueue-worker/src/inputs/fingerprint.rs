@@ -16,7 +16,7 @@ use crate::inputs::walk::Stamp;
 pub(crate) struct Digest(u64);
 
 /// The content that a file had while it had this stamp.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Fingerprint {
     pub(crate) stamp: Stamp,
     pub(crate) digest: Digest,

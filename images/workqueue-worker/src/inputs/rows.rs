@@ -25,12 +25,16 @@ use queue::exact::{SPELLING, keep_spelling, quote_long_numbers};
 use queue::name::{encoded, hash, is_inside};
 use serde_json::Value;
 
+use super::named_files::Compared;
+
 /// The name that stands for standard input.
 pub(crate) const STDIN: &str = "-";
 /// Longest row, which is the limit for metadata.
 const ROW_BYTES_MAX: usize = 64 * 1024;
 /// How much of a row is repeated in its default name.
 const READABLE_CHARS_MAX: usize = 40;
+/// Length of the checksum in a default name.
+pub(crate) const CHECKSUM_DIGITS: usize = 12;
 /// Longest name that file systems allow.
 const NAME_BYTES_MAX: usize = 255;
 
@@ -78,6 +82,8 @@ pub(crate) struct Row {
     pub(crate) text: String,
     pub(crate) table: Arc<Table>,
     line: usize,
+    /// The state of the files that the cells name, once the call has compared them.
+    pub(crate) files: Compared,
 }
 
 /// A row as it stands in a file.
@@ -122,6 +128,16 @@ pub(crate) struct RowArgs {
 impl RowArgs {
     pub(crate) fn has_format(&self) -> bool {
         self.format().is_some()
+    }
+
+    /// Whether the call has rows of a table.
+    pub(crate) fn has_table(&self) -> bool {
+        self.csv || self.jsonl
+    }
+
+    /// Whether names depend on the order of the rows. Another row can then have the name of an earlier one.
+    pub(crate) fn has_numbered_names(&self) -> bool {
+        self.name.as_ref().is_some_and(|it| it.contains("{number}"))
     }
 
     fn format(&self) -> Option<Format> {
@@ -227,6 +243,7 @@ impl RowReader {
             text: record.text.as_str().to_owned(),
             table: Arc::clone(table),
             line,
+            files: Compared::default(),
         });
         Ok(())
     }
@@ -300,6 +317,13 @@ impl Row {
         self.table.format != Format::Lines
     }
 
+    /// For the row of a table that has its default name: the readable start of that name, and its checksum.
+    pub(crate) fn default_name_parts(&self) -> Option<(&str, String)> {
+        let checksum = checksum_in_name(&self.text);
+        let (start, _) = self.name.split_once(&format!("-{checksum}"))?;
+        self.is_in_table().then_some((start, checksum))
+    }
+
     pub(crate) fn name_in_id(&self) -> &str {
         self.normalized_name.as_deref().unwrap_or(&self.name)
     }
@@ -359,7 +383,7 @@ impl Record {
         } else {
             start.trim_end_matches('-')
         };
-        format!("{start}-{:012x}", hash(&self.text) & 0xffff_ffff_ffff)
+        format!("{start}-{}", checksum_in_name(&self.text))
     }
 
     fn name_from(&self, template: &str, number: usize) -> Result<String> {
@@ -392,6 +416,10 @@ impl Record {
         );
         Ok(name)
     }
+}
+
+fn checksum_in_name(text: &str) -> String {
+    format!("{:0CHECKSUM_DIGITS$x}", hash(text) & 0xffff_ffff_ffff)
 }
 
 /// Returns a warning for each file in which rows lack a column that a stage has `used`.

@@ -89,6 +89,11 @@ impl Obsolete {
         self.unproven.extend(unproven.map(|(path, _)| path));
     }
 
+    /// For inputs whose names do not identify them: takes the outputs of other versions off the list to delete.
+    pub(crate) fn retain_same_versions(&mut self) {
+        self.retain(|file| file.written_for == file.input);
+    }
+
     /// Leaves out the current outputs of these submitted items.
     pub(crate) async fn spare_outputs_of(
         &mut self,
@@ -172,7 +177,7 @@ impl Obsolete {
         if !self.unproven.is_empty() {
             let files = count(self.unproven.len() as u64, "file");
             explain(&format!(
-                "kept, because their inputs had the same names but another path or --meta: {files}. If they are not \
+                "kept, because their inputs had the same names but another row, path or --meta: {files}. If they are not \
                  needed, remove them yourself"
             ));
         }

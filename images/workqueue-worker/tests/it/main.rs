@@ -43,6 +43,7 @@ mod reruns;
 mod restored_copies;
 mod scale;
 mod shared;
+mod sheets;
 mod small_disks;
 mod submissions;
 mod tokens;

@@ -97,6 +97,17 @@ impl Enqueued {
         self.call.skipped(&self.before)
     }
 
+    /// The batch that gives so many of the inputs new fingerprints.
+    #[must_use]
+    pub fn update(&self, inputs: usize) -> Batch {
+        Batch::update(
+            &self.call,
+            &self.submission,
+            (0..inputs).collect(),
+            Payload::Content,
+        )
+    }
+
     /// The result of a call that does not wait.
     #[must_use]
     pub fn leave(&self) -> Conclusion {

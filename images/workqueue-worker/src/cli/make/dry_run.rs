@@ -13,6 +13,7 @@ use queue::{Choice, Item, Staleness, State};
 use super::Queued;
 use super::source::protect;
 use crate::cli::call::CallState;
+use crate::cli::inputs::Input;
 use crate::cli::restart::Scope;
 use crate::failure::name_of;
 use crate::print::{self, count, explain};
@@ -20,8 +21,8 @@ use crate::rerun::named::NamedOutputs;
 use crate::rerun::obsolete::Examined;
 use crate::rerun::requests::{for_each, small_pages};
 
-/// For the hash of each known input's id: why its results did not count before the call.
-type KnownInputs = HashMap<u64, Option<Staleness>>;
+/// For the hash of each known input's id: its position, and why its results did not count before the call.
+type KnownInputs = HashMap<u64, (usize, Option<Staleness>)>;
 
 impl Queued {
     /// Prints what would run. Returns whether there is anything.
@@ -34,7 +35,7 @@ impl Queued {
             .before
             .iter()
             .flat_map(|it| &it.inputs)
-            .map(|file| (hash(&files[file.index].id), file.staleness))
+            .map(|file| (hash(&files[file.index].id), (file.index, file.staleness)))
             .collect();
 
         let mut affected = BTreeSet::new();
@@ -115,6 +116,10 @@ impl Queued {
         if earlier.is_none() && scope.has_input_of(item) {
             return "new or changed input";
         }
+        let has_changed_file = |input: &Input| input.row().is_some_and(|row| row.files.has_changed);
+        if earlier.is_some_and(|(index, _)| has_changed_file(&self.inputs.files[*index])) {
+            return "a file that the row names has changed";
+        }
         if self.command.args.again {
             return "--again";
         }
@@ -138,7 +143,7 @@ impl Queued {
             return change;
         }
         match earlier {
-            Some(staleness) => {
+            Some((_, staleness)) => {
                 staleness.map_or("another stage of this input runs again", Staleness::as_str)
             }
             None => call

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cli::inputs::Input;
 use crate::cli::wait::Tally;
+use crate::inputs::named_files::{NamedFiles, Rules};
 use crate::side_files;
 
 /// The file that describes the last call. It has content only while no later call has changed the queue.
@@ -43,7 +44,11 @@ impl LastCall {
         let mut hasher = DefaultHasher::new();
         pipeline.version.hash(&mut hasher);
         deps.hash(&mut hasher);
+        let named_files = NamedFiles::new(pipeline, Rules::default());
         for input in files {
+            for stamp in named_files.stamps(&input.meta) {
+                stamp.hash(&mut hasher);
+            }
             input.id.hash(&mut hasher);
             input.identity.hash(&mut hasher);
         }

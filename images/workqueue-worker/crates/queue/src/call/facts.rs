@@ -67,6 +67,10 @@ pub struct KnownInput {
     pub is_unproven: bool,
     /// For an expired input: whether the front end has found that one of its outputs was deleted.
     pub lacks_output: bool,
+    /// Whether the front end has found that a file which the input names has changed.
+    pub has_changed: bool,
+    /// Whether the queue's fingerprint of the input is out of date.
+    pub has_new_fingerprint: bool,
     /// Why the first result does not count.
     pub staleness: Option<Staleness>,
     /// The key of the blob with the content.
@@ -92,6 +96,8 @@ impl KnownSubmission {
             is_remembered: item.remember,
             is_unproven: item.file_system.is_none(),
             lacks_output: false,
+            has_changed: false,
+            has_new_fingerprint: false,
             staleness: item.stale.first().map(|stale| stale.reason),
             blob: item.blob.map(Box::from),
         });

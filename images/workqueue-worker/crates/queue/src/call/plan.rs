@@ -84,11 +84,15 @@ impl Plan {
         let expired = inputs_if_expired(true);
         let known = with_items.clone().chain(expired.clone());
         let renews = call.renews(before);
-        let starting_over = positions(expired.filter(|it| call.starts_over(it, renews)));
+        let starts_over = |input: &KnownInput| call.starts_over(input, renews);
+        let starting_over = positions(expired.clone().filter(|it| starts_over(it)));
         let known_count = known.clone().count() - starting_over.len();
         let checks_all =
             !request.is_partial && (call.has_versions() || request.repeat != Repeat::Nothing);
-        let is_checked = |input: &KnownInput| checks_all || call.has_returned(input);
+        let is_repeated = |input: &KnownInput| request.repeat == Repeat::Again || input.has_changed;
+        let is_checked =
+            |input: &KnownInput| checks_all || call.has_returned(input) || is_repeated(input);
+        let checked = with_items.clone().filter(|it| is_checked(it));
 
         let joins = call.joins() && needs_own_reduce(call, before, renews);
         let batch = |inputs, payload, renews| Batch {
@@ -108,10 +112,17 @@ impl Plan {
                 ..batch(starting_over, Payload::Content, renews)
             },
             Batch {
-                again: (request.repeat == Repeat::Again).then_some(Again::All),
                 again_from: call.first_repeated_stage().cloned(),
                 ..batch(
-                    positions(with_items.clone().filter(|it| is_checked(it))),
+                    positions(checked.clone().filter(|it| !is_repeated(it))),
+                    Payload::Known,
+                    renews,
+                )
+            },
+            Batch {
+                again: Some(Again::All),
+                ..batch(
+                    positions(checked.filter(|it| is_repeated(it))),
                     Payload::Known,
                     renews,
                 )
@@ -123,15 +134,13 @@ impl Plan {
         }
 
         // An input that another client has sent without `remember` would be processed again after the retention.
-        let unmarked = positions(
-            with_items.filter(|it| request.remembers && !it.is_remembered && !is_checked(it)),
+        let unsent = with_items.filter(|it| !is_checked(it));
+        let unsent = unsent.chain(expired.filter(|it| request.remembers && !starts_over(it)));
+        let updated = positions(
+            unsent.filter(|it| it.has_new_fingerprint || (request.remembers && !it.is_remembered)),
         );
-        if !unmarked.is_empty() {
-            batches.push(Batch {
-                stays_open: request.is_incomplete,
-                remember: true,
-                ..Batch::new(&submission, unmarked, Payload::Known)
-            });
+        if !updated.is_empty() {
+            batches.push(Batch::update(call, &submission, updated, Payload::Known));
         }
         Ok(Self {
             batches,
@@ -240,6 +249,20 @@ impl Batch {
             again: None,
             again_from: None,
             version: None,
+        }
+    }
+
+    /// Changes only the fingerprints of known inputs, and makes the queue remember these.
+    pub(super) fn update(
+        call: &Call,
+        submission: &SubmissionName,
+        inputs: Vec<usize>,
+        payload: Payload,
+    ) -> Self {
+        Self {
+            stays_open: call.request.is_incomplete,
+            remember: call.request.remembers,
+            ..Self::new(submission, inputs, payload)
         }
     }
 

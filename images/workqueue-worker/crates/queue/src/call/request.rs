@@ -188,6 +188,7 @@ impl Call {
             self.replaces() && (input.is_superseded || (self.request.waits && input.is_unproven));
         self.needs_all_results()
             || is_replaced
+            || input.has_changed
             || (self.has_versions() && input.is_lost)
             || (self.request.waits && (input.has_failed || input.lacks_output))
             || (renews && input.is_outdated)
@@ -207,7 +208,12 @@ impl Call {
                         || ((renews || self.joins()) && input.is_outdated)
                 }
             };
-            skipped.extend(submission.inputs.iter().filter(|it| !runs_again(it)));
+            skipped.extend(
+                submission
+                    .inputs
+                    .iter()
+                    .filter(|it| !it.has_changed && !runs_again(it)),
+            );
         }
         skipped
     }

@@ -72,6 +72,11 @@ pub(super) fn submit(transaction: &mut Transaction<'_>, submission: Submission) 
                 )?
             {
                 receipt.known += 1;
+                remembered::set_fingerprint(
+                    transaction.records,
+                    &submitted.id,
+                    submitted.fingerprint,
+                )?;
                 continue;
             }
             submitted.remember |= start_over(transaction, &submitted.id)?;

@@ -49,6 +49,25 @@ pub(crate) fn results(records: &dyn Records, id: &ItemId) -> Result<Option<Resul
     read(records, &key::remembered_results(id))
 }
 
+/// Replaces the fingerprint of a remembered input, unless the new one is empty.
+pub(crate) fn set_fingerprint(
+    records: &mut dyn Records,
+    id: &ItemId,
+    fingerprint: String,
+) -> Result<()> {
+    match results(records, id)? {
+        Some(results) if !fingerprint.is_empty() => write(
+            records,
+            &key::remembered_results(id),
+            &Results {
+                fingerprint,
+                ..results
+            },
+        ),
+        _ => Ok(()),
+    }
+}
+
 /// Does the same as [`is_remembered`] for a client that sees the input, so that its `retention` begins again.
 pub(crate) fn renew(
     records: &mut dyn Records,
