@@ -285,7 +285,8 @@ async fn a_member_that_returns_at_another_address_is_found() {
     let b = Node::start(2, "b", auth()).await;
     a.find(&[b.address]);
     a.send(2, "one").await;
-    let old = b.address;
+    // While the first one listens, the kernel cannot give its port to this one.
+    let returned = Node::start(2, "b", auth()).await;
     drop(b);
     let gone = timeout(WAIT_MAX, a.gone.recv())
         .await
@@ -295,8 +296,7 @@ async fn a_member_that_returns_at_another_address_is_found() {
         .await;
     assert!(!a.outbox.send(MemberId(2), Frame::Remove("lost".into())));
     assert!(a.counters.dropped.load(Ordering::Relaxed) > 0);
-    let mut b = Node::start(2, "b", auth()).await;
-    assert_ne!(b.address, old);
+    let mut b = returned;
     a.find(&[b.address]);
     a.send(2, "two").await;
     b.receives(1, "two").await;

@@ -83,7 +83,9 @@ fn a_token_that_is_refused_later_leaves_the_pod_ready() {
     server.fault(|faults| faults.token = Some("another".to_owned()));
     until("the refusal is reported", || {
         campaign();
-        probe("/readyz").status == 503
+        let is_refusal =
+            |line: &String| line.contains("health check fails") && line.contains("status 401");
+        sidecar.log().iter().any(is_refusal)
     });
     assert_eq!(probe("/pod-readyz").status, 200);
 }
