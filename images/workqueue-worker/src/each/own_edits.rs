@@ -34,7 +34,7 @@ pub(super) struct Edit {
     pub(super) author: Author,
 }
 
-/// Who has changed an input.
+/// The author of a change of an input.
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub(super) enum Author {
     Command,

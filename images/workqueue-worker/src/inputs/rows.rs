@@ -302,7 +302,7 @@ impl Row {
         }
     }
 
-    /// Of the columns that a pipeline has `used`, those that only other rows of the table have. `None` for a line.
+    /// The `used` columns that only other rows of the table have. `None` for a line.
     pub(crate) fn absent_columns(
         &self,
         meta: &Meta,

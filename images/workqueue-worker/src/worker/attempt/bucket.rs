@@ -50,7 +50,7 @@ pub(super) struct Upload<'a> {
     mode: PutMode,
 }
 
-/// What a bucket has in the place of an output.
+/// The object in the place of an output.
 enum Existing {
     Nothing,
     SameContent,

@@ -29,7 +29,7 @@ pub struct CallRequest {
     pub owns_queue: bool,
     /// Whether the queue is to remember the inputs after their items have expired.
     pub remembers: bool,
-    /// What the ids of the inputs cover.
+    /// The properties that the ids of the inputs cover.
     pub ids: Ids,
     /// The name that the user has chosen for the submission.
     pub chosen_name: Option<SubmissionName>,
@@ -43,7 +43,7 @@ pub struct CallRequest {
     pub prunes: bool,
 }
 
-/// What distinguishes the versions of an input.
+/// The properties that distinguish the versions of an input.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Ids {
     /// Size and time. A fingerprint tells files apart that agree in both.

@@ -13,7 +13,7 @@ use crate::machine::store::{each, remembered};
 use crate::machine::view::View;
 use crate::records::Records;
 
-/// What the items from before the retention depend on.
+/// The inputs and paths of the items from before the retention.
 pub(crate) struct OldItems {
     /// Later records are kept in any case.
     before: WallMs,

@@ -61,7 +61,7 @@ pub(crate) fn start_over(transaction: &mut Transaction<'_>, id: &ItemId) -> Resu
     Ok(true)
 }
 
-/// Of the inputs that were last seen by this time, forgets the `count_max` oldest. Returns their number.
+/// Forgets the `count_max` oldest inputs that were last seen by this time. Returns their number.
 pub(crate) fn forget_oldest(
     transaction: &mut Transaction<'_>,
     seen_by: WallMs,

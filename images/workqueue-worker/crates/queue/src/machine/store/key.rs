@@ -61,7 +61,7 @@ pub(crate) fn remembered(id: &ItemId) -> Vec<u8> {
     text(REMEMBERED, id)
 }
 
-/// What the queue knows about the results of a [`remembered`] item. Older binaries have not stored this.
+/// The summary of the results of a [`remembered`] item. Older binaries have not stored this.
 pub(crate) fn remembered_results(id: &ItemId) -> Vec<u8> {
     text(b'b', id)
 }

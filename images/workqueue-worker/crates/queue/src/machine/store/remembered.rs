@@ -15,7 +15,7 @@ use crate::records::Records;
 
 pub(crate) const DAY: Duration = Duration::from_hours(24);
 
-/// What remains of the expired items of an input. There may be millions of these records, so their names are short.
+/// The summary of an input's expired items. There may be millions of these records, so their names are short.
 #[derive(Default, Deserialize, Serialize)]
 pub(crate) struct Results {
     #[serde(rename = "f", default, skip_serializing_if = "String::is_empty")]
@@ -91,7 +91,7 @@ pub(crate) fn forget(records: &mut dyn Records, id: &ItemId) -> Result<()> {
     records.remove(&key::remembered_results(id))
 }
 
-/// Of the inputs that were last seen by this time, the `count_max` oldest.
+/// The `count_max` oldest inputs that were last seen by this time.
 pub(crate) fn oldest(
     records: &dyn Records,
     seen_by: WallMs,
