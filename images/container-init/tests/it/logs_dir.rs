@@ -102,16 +102,20 @@ fn the_files_of_a_burst_stay_for_a_while_and_are_bounded() {
         burst.stdout(File::create("/dev/null").unwrap());
         run(burst);
     };
+    let set_times = |time| {
+        for name in names(dir) {
+            let file = File::open(dir.join(name)).unwrap();
+            file.set_modified(time).unwrap();
+        }
+    };
     burst("seq -f %099.0f 2000000");
+    // On a slow machine, the files would grow old while this test reads them.
+    set_times(SystemTime::now() + Duration::from_hours(1));
     assert!(numbers_in_files(dir).into_iter().eq(1..=2_000_000));
     burst("seq -f %099.0f 2000001 3500000");
     assert!(numbers_in_files(dir).into_iter().eq(500_001..=3_500_000));
 
-    for name in names(dir) {
-        let file = File::open(dir.join(name)).unwrap();
-        let earlier = SystemTime::now() - Duration::from_mins(1);
-        file.set_modified(earlier).unwrap();
-    }
+    set_times(SystemTime::now() - Duration::from_mins(1));
     burst("seq 3500001 3500001");
     assert!(numbers_in_files(dir).into_iter().eq(3_100_001..=3_500_001));
 }
