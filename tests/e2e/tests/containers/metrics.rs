@@ -57,18 +57,20 @@ fn a_jvm_that_died_or_froze_is_read_again(recipe: &Metrics) -> Result<()> {
     recipe.settle()?;
     new_orders_are_counted(recipe)?;
 
-    // The connections to a frozen JVM stay open, but it does not respond. Meanwhile the adapter
-    // shows the values that it has read last.
+    // The connections to a frozen JVM stay open, but it does not respond. Meanwhile its input is down,
+    // and has no values.
     const TIMEOUTS: &str = "jmx_scrape_timeout_total";
     let timeouts_before = recipe.await_number("timeouts so far", TIMEOUTS, |it| it >= 0.0)?;
     recipe.compose.control("pause", Side::Shop.app())?;
     let timeout = recipe.await_number("a timeout", TIMEOUTS, |it| it > timeouts_before);
-    let shown = recipe.number("up{job=\"shop\"} * on() group_left count(shop_stock)");
+    let shown = recipe.number("count(shop_stock)");
+    let error = recipe.number("jmx_scrape_error");
     let livez = http::get(recipe.probe(Side::Shop)?, "/livez");
     recipe.compose.control("unpause", Side::Shop.app())?;
 
     timeout?;
-    ensure!(shown? == Some(3.0), "the last values are not shown");
+    ensure!(shown?.is_none(), "old values are shown as new ones");
+    ensure!(error? == Some(1.0), "the input is not down");
     ensure!(livez?.status == 200, "the adapter waits for its JVM");
     recipe.settle()?;
     new_orders_are_counted(recipe)

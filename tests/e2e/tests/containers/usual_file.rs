@@ -1,4 +1,4 @@
-//! An image reads its usual file in `/etc/IMAGE/` exactly when a call cannot work without it.
+//! An image reads its usual file in `/etc/IMAGE/` unless the call has its settings elsewhere.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use e2e::docker::docker;
 
 /// Images with the name of their usual file, and a valid content.
-const FILES: [(&str, &str, &str); 5] = [
+const FILES: [(&str, &str, &str); 6] = [
     (
         "ambassador-proxy",
         "nutcracker.yml",
@@ -18,6 +18,11 @@ const FILES: [(&str, &str, &str); 5] = [
         "log-sidecar",
         "log-sidecar.yml",
         "{logs: [{stream: a, path: /logs/a.log}], store: {url: 'file:///var/lib/log-sidecar/a'}}",
+    ),
+    (
+        "metrics-adapter",
+        "metrics-adapter.yml",
+        "inputs: [{type: statsd, udp: ':8125'}]",
     ),
     (
         "scatter-gather",
@@ -75,7 +80,6 @@ fn calls_that_work_without_a_file_ignore_it() -> Result<()> {
             "leader-elector.yml",
             "check --backend=single",
         ),
-        ("metrics-adapter", "metrics-adapter.yml", "check"),
         ("workqueue-worker", "pipeline.yml", "install /tools"),
     ] {
         run(image, name, "[not valid", [0o755, 0o644], arguments)?;
