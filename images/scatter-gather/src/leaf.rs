@@ -27,8 +27,6 @@ const COPIED_BYTES_MAX: usize = 1024;
 
 static PARTIAL: HeaderName = HeaderName::from_static("scatter-partial");
 static DEGRADED: HeaderName = HeaderName::from_static("scatter-degraded");
-/// The number of rows that `concat` has taken for headers.
-pub(crate) static REMOVED_ROWS: HeaderName = HeaderName::from_static("scatter-removed-rows");
 
 /// The result of a call.
 #[derive(Debug)]
@@ -134,10 +132,8 @@ pub(crate) async fn call(
         no_store: forbids_caching(response.headers()),
         ..Record::default()
     };
-    for name in [&differing::HEADER, &REMOVED_ROWS] {
-        if let Some(value) = response.headers().get(name) {
-            record.headers.insert(name, value.clone());
-        }
+    if let Some(value) = response.headers().get(&differing::HEADER) {
+        record.headers.insert(&differing::HEADER, value.clone());
     }
     if let Outcome::NonRetryable(_) = outcome {
         for name in [header::ALLOW, header::LOCATION, header::WWW_AUTHENTICATE] {

@@ -198,7 +198,7 @@ fn add_merging(served_routes: &ServedRoutes, families: &mut Families) {
     families.counters(
         "scatter_gather_differing_responses_total",
         &["route"],
-        "Responses with the header `Scatter-Differing`: `group` or `keep` copied a field on which shards disagree",
+        "Responses with the header `Scatter-Differing`: `keep` copied a field on which shards disagree",
         per_route(served_routes, |served| &served.counters.differing),
     );
 }

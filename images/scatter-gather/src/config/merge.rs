@@ -167,11 +167,11 @@ words!(
     [
         (
             "concat",
-            MergeConfig::Builtin(Builtin::Concat(TableHeader::Unknown))
+            MergeConfig::Builtin(Builtin::Concat(TableHeader::ByContentType))
         ),
         (
             "object",
-            MergeConfig::Builtin(Builtin::Object(EqualLists::Unspecified))
+            MergeConfig::Builtin(Builtin::Object(EqualLists::Joined))
         ),
         ("first", MergeConfig::Builtin(Builtin::First)),
         ("raw", MergeConfig::Raw),

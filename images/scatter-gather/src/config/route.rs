@@ -75,10 +75,10 @@ pub(super) struct RouteKeys {
     /// get `[1,2]`, `[3,4]` and `[5,6,7]`. Shards without entries get `[]`.
     split: Option<JsonPointer>,
     /// Whether the `object` merger turns identical lists `[5]` and `[5]` into `[5,5]` (`join`) or `[5]` (`once`).
-    /// Defaults to `join` with `split`, and otherwise to `once` with a logged warning.
+    #[schemars(extend("default" = "join"))]
     equal_lists: Option<Deferred<EqualListsWord>>,
-    /// Whether the tables that `concat` joins begin with a header row. Without this key, equal first rows of CSV and TSV
-    /// are removed, and counted in the response header `Scatter-Removed-Rows`.
+    /// Whether the tables that `concat` joins begin with a header row. Required for CSV and TSV, unless their
+    /// `Content-Type` has `header=present` or `header=absent`.
     table_header: Option<bool>,
     /// Maximum size of a request body.
     #[serde(default = "Size::mib::<1>")]
@@ -226,9 +226,6 @@ impl Route {
         if let MergeConfig::Builtin(Builtin::Object(equal_lists)) = &mut merge {
             if let Some(chosen) = keys.equal_lists {
                 *equal_lists = chosen.read(field)?.0;
-            } else if keys.split.is_some() {
-                // With `split`, each shard responds for other entries of the request.
-                *equal_lists = EqualLists::Joined;
             }
         } else if let Some(unused) = keys.equal_lists {
             let unused = unused.field(field);

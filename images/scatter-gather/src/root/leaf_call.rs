@@ -183,7 +183,7 @@ impl Caller<'_> {
             record.json = false;
         }
         if let MergeConfig::Builtin(builtin) = &route.merge
-            && let Err(error) = builtin.check(&record.body, record.json)
+            && let Err(error) = builtin.check(record)
         {
             reply.outcome = Outcome::Failed;
             record.error = Some(error.to_string());

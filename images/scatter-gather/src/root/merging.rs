@@ -21,7 +21,6 @@ use super::fan_out::Gathered;
 use super::leaf_request::Plan;
 use super::{Root, ServedRoute, typed};
 use crate::config::{Format, MergeConfig};
-use crate::leaf::REMOVED_ROWS;
 use crate::leaves::Leaves;
 use crate::memory_budget::{RequestMemory, Reservation};
 use crate::merge_container::{self, Document, NdjsonStream};
@@ -42,9 +41,7 @@ struct Summary<'s> {
     coverage: Coverage,
     /// Whether a leaf may have left out entries that belong into the result.
     may_lack_entries: bool,
-    /// How many rows `concat` has taken for headers.
-    removed_rows: usize,
-    /// The fields that `group` or `keep` has copied from one shard, although other shards have other values.
+    /// The fields that `keep` has copied from one shard, although other shards have other values.
     differing_fields: Vec<Pointer>,
     gathering_took: Duration,
     merging_begun: Instant,
@@ -220,7 +217,6 @@ impl<'s> Summary<'s> {
             served: plan.served,
             coverage: gathered.coverage,
             may_lack_entries: false,
-            removed_rows: 0,
             differing_fields: Vec::new(),
             gathering_took: plan.begun.elapsed(),
             merging_begun: Instant::now(),
@@ -231,12 +227,8 @@ impl<'s> Summary<'s> {
         for warning in warnings {
             self.served.log_once(warning);
             self.may_lack_entries |= warning.degrades();
-            if let MergeWarning::DifferentValues { pointers } = warning {
-                self.differing_fields.extend_from_slice(pointers);
-            } else if let MergeWarning::DifferentMember { at } = warning {
+            if let MergeWarning::DifferentMember { at } = warning {
                 self.differing_fields.push(at.clone());
-            } else if let MergeWarning::RemovedRows(count) = warning {
-                self.removed_rows = *count;
             }
         }
     }
@@ -251,19 +243,6 @@ impl<'s> Summary<'s> {
         add_coverage_headers(headers, &self.coverage);
         if self.may_lack_entries {
             mark_degraded(headers);
-        }
-        let removed_by_leaves = records.iter().filter_map(|record| {
-            record
-                .headers
-                .get(&REMOVED_ROWS)?
-                .to_str()
-                .ok()?
-                .parse()
-                .ok()
-        });
-        let removed_rows = removed_by_leaves.fold(self.removed_rows, usize::saturating_add);
-        if removed_rows > 0 {
-            headers.insert(&REMOVED_ROWS, removed_rows.into());
         }
         let from_leaves = records
             .iter()

@@ -49,7 +49,7 @@ impl ResponseSamples {
 fn is_rejected(merger: &Builtin, record: &Record) -> bool {
     record.status == Status::Failed
         && matches!(record.http, Some(200..300))
-        && merger.check(&record.body, record.json).is_err()
+        && merger.check(record).is_err()
 }
 
 fn sample(body: &[u8]) -> String {

@@ -77,28 +77,16 @@ fn count_and_set_union_of_a_truncated_list_are_degraded() {
 }
 
 #[test]
-fn the_route_says_whether_equal_lists_are_joined() {
+fn equal_lists_are_joined_unless_the_route_says_once() {
     let settings = [
+        "merge: object",
         "merge: object, equal-lists: join",
         "merge: object, equal-lists: once",
-        "merge: object",
     ];
     let (root, _leaf) = start([r#"{"a":[],"b":[5]}"#; 2], &settings);
     assert_eq!(root.get("/0").text(), r#"{"a":[],"b":[5,5]}"#);
-    for path in ["/1", "/2", "/2"] {
-        let response = root.get(path);
-        assert_eq!(response.text(), r#"{"a":[],"b":[5]}"#);
-        assert_eq!(response.header("scatter-degraded"), None);
-    }
-
-    // The line of the reload shows that all earlier lines were read.
-    root.reload(&["path: /, leaf: {url: 'http://127.0.0.1:1'}, merge: raw"]);
-    let mut warnings = root.child.log();
-    warnings.retain(|line| line.contains(WARNING));
-    assert_eq!(warnings.len(), 1, "{warnings:?}");
-    for part in ["\"/2\"", "at /b", "`equal-lists: join`"] {
-        assert!(warnings[0].contains(part), "{warnings:?}");
-    }
+    assert_eq!(root.get("/1").text(), r#"{"a":[],"b":[5,5]}"#);
+    assert_eq!(root.get("/2").text(), r#"{"a":[],"b":[5]}"#);
 }
 
 #[test]

@@ -8,27 +8,41 @@ use testing::server::{Server, respond};
 use crate::harness::{JSON, Root};
 
 #[test]
-fn concat_removes_no_row_silently() {
-    let leaf = Server::streaming(|_, stream| {
-        respond(
-            stream,
-            200,
-            "Content-Type: text/tab-separated-values\r\n",
-            "a\nb\n",
-        )
+fn concat_needs_to_be_told_whether_tables_have_a_header() {
+    // The query lists the parameter `header` of each shard.
+    let leaf = Server::streaming(|request, stream| {
+        let (_, query) = request.path.split_once('?').unwrap();
+        let shard = request.header("scatter-shard").unwrap().parse().unwrap();
+        let parameter = match query.split(',').nth(shard) {
+            Some("") | None => String::new(),
+            Some(value) => format!("; header={value}"),
+        };
+        let header = format!("Content-Type: text/tab-separated-values{parameter}\r\n");
+        respond(stream, 200, &header, "a\nb\n")
     });
-    for (key, text, removed) in [
-        (", table-header: false", "a\nb\na\nb\na\nb\n", None),
-        (", table-header: true", "a\nb\nb\nb\n", None),
-        ("", "a\nb\nb\nb\n", Some("2")),
+    let route = format!("shards: 2, leaf: {{url: 'http://{}'}}, merge: concat", leaf.address);
+    let root = Root::start(&[
+        &format!("path: /, {route}"),
+        &format!("path: /true, {route}, table-header: true"),
+        &format!("path: /false, {route}, table-header: false"),
+    ]);
+    for (path, status, text) in [
+        ("/false?,", 200, "a\nb\na\nb\n"),
+        ("/true?,", 200, "a\nb\nb\n"),
+        ("/false?present,present", 200, "a\nb\na\nb\n"),
+        ("/?absent,absent", 200, "a\nb\na\nb\n"),
+        ("/?present,Present", 200, "a\nb\nb\n"),
+        ("/?,", 502, "`table-header`"),
+        ("/?present,", 502, "`table-header`"),
+        ("/?maybe,maybe", 502, "`table-header`"),
+        ("/?present,absent", 502, "`header` absent"),
     ] {
-        let root = Root::start(&[&format!(
-            "path: /, shards: 3, timeout: 20s, leaf: {{url: 'http://{}'}}, merge: concat{key}",
-            leaf.address
-        )]);
-        let response = root.get("/");
-        assert_eq!(response.text(), text);
-        assert_eq!(response.header("scatter-removed-rows"), removed);
+        let response = root.get(path);
+        assert_eq!(response.status, status, "{path}");
+        match status {
+            200 => assert_eq!(response.text(), text, "{path}"),
+            _ => assert!(response.text().contains(text), "{response:?}"),
+        }
     }
 }
 

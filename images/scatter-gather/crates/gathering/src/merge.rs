@@ -3,6 +3,7 @@
 
 pub mod builtin;
 mod concat;
+mod copied;
 pub mod differing;
 mod documents;
 pub mod error;

@@ -95,21 +95,21 @@ impl Builtin {
     ///
     /// # Errors
     /// The response lacks such a value. The error is a message for the client.
-    pub fn check(&self, body: &[u8], is_json: bool) -> Result<(), MergeError> {
-        if *self == Self::First || body.is_empty() {
+    pub fn check(&self, record: &Record) -> Result<(), MergeError> {
+        if *self == Self::First || record.body.is_empty() {
             return Ok(());
         }
-        if matches!(self, Self::Concat(_)) {
-            return check_concat(body, is_json);
+        if let Self::Concat(header) = self {
+            return concat::check(record, *header);
         }
-        if !is_json {
+        if !record.json {
             return Err(MergeError(
                 "the route's merger needs JSON, and the Content-Type of the leaf's response is \
                  not application/json"
                     .to_owned(),
             ));
         }
-        let document: &RawValue = serde_json::from_slice(body)
+        let document: &RawValue = serde_json::from_slice(&record.body)
             .map_err(|error| MergeError(format!("invalid JSON: {error}")))?;
         self.check_document(document)
     }
@@ -171,7 +171,7 @@ impl Builtin {
                 .ok_or_else(|| MergeError("no shard has responded".to_owned()))?;
             // An empty body with the type of JSON would be invalid for the client.
             let has_type =
-                !first.body.is_empty() || concat::is_empty_data(first, TableHeader::Unknown);
+                !first.body.is_empty() || concat::is_empty_data(first, TableHeader::ByContentType);
             let kind = match has_type {
                 true => first.kind.clone(),
                 false => String::new(),
@@ -216,7 +216,7 @@ impl Builtin {
                 write_list(&mut text, all_entries(documents, &Pointer::default()));
                 text
             }
-            Self::Object(equal_lists) => nest(documents, *equal_lists, warnings)?,
+            Self::Object(equal_lists) => nest(documents, *equal_lists)?,
             Self::TopK(topk) => topk.merge(documents, records, warnings)?,
             Self::Sum(at) => document(at, &sum(numbers(documents, at))?),
             Self::Min(at) => document(at, text_or_null(numbers(documents, at).iter().min())),
@@ -254,17 +254,6 @@ impl Builtin {
             Self::Several(mergers) => several(mergers, documents, records, warnings)?,
         })
     }
-}
-
-/// Lists and texts can be put one after the other; other JSON values cannot.
-fn check_concat(body: &[u8], is_json: bool) -> Result<(), MergeError> {
-    let body = body.trim_ascii();
-    if !is_json || body.starts_with(b"[") || body == b"null" {
-        return Ok(());
-    }
-    Err(MergeError(
-        "the leaf's response is JSON and not a list, as `concat` needs".to_owned(),
-    ))
 }
 
 fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), MergeError> {

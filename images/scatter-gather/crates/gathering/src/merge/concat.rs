@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
+use super::error::MergeError;
 use super::merged::Merged;
 use super::table;
-use super::warning::MergeWarning;
 use crate::json::without_bom;
 use crate::media::{essence, is_json_lines, parameter};
 use crate::policy::Status;
@@ -20,12 +20,47 @@ pub enum TableHeader {
     Present,
     /// Every row is data.
     Absent,
-    /// The route does not say. Equal first rows of CSV and TSV are taken for a header, with a warning.
-    Unknown,
+    /// The route does not say, so CSV and TSV need the parameter `header` in their `Content-Type` (RFC 4180, 3).
+    ByContentType,
+}
+
+impl TableHeader {
+    /// Whether a response begins with a header row. `None` for a table of which that is not known.
+    fn is_in(self, record: &Record) -> Option<bool> {
+        match self {
+            Self::Present => Some(true),
+            Self::Absent => Some(false),
+            Self::ByContentType if !is_table(record) => Some(false),
+            Self::ByContentType => match header_parameter(record)?.as_str() {
+                "present" => Some(true),
+                "absent" => Some(false),
+                _ => None,
+            },
+        }
+    }
 }
 
 /// A response with its index among the records of a request.
 type Indexed<'r> = (usize, &'r Record);
+
+/// Checks that a response is a list, a text or binary data.
+pub(super) fn check(record: &Record, header: TableHeader) -> Result<(), MergeError> {
+    let body = record.body.trim_ascii();
+    if record.json && !body.starts_with(b"[") && body != b"null" {
+        return Err(MergeError(
+            "the leaf's response is JSON and not a list, as `concat` needs".to_owned(),
+        ));
+    }
+    if header.is_in(record).is_none() {
+        return Err(MergeError(
+            "the leaf's response is a table whose first row may be a header or data; set \
+             `table-header` to true or false in the route, or pass --table-header=true or \
+             --table-header=false beside the URLs"
+                .to_owned(),
+        ));
+    }
+    Ok(())
+}
 
 /// The responses that cannot be joined with the others, by their indices among the records, each with the reason.
 pub(super) fn incompatible(records: &[Record], header: TableHeader) -> Vec<(usize, String)> {
@@ -56,19 +91,30 @@ pub(super) fn incompatible(records: &[Record], header: TableHeader) -> Vec<(usiz
     let media_type = |record: &Record| Some(record.content_kind());
     keep_majority(&mut responses, &mut incompatible, "type", media_type);
     keep_majority(&mut responses, &mut incompatible, "charset", charset);
+    if header == TableHeader::ByContentType {
+        keep_majority(
+            &mut responses,
+            &mut incompatible,
+            "parameter `header`",
+            header_parameter,
+        );
+    }
     if are_declared_tables(responses.iter().map(|(_, record)| *record), header) {
         incompatible.extend(table::with_other_columns(&responses));
     }
     incompatible
 }
 
-/// Whether the responses are tables with a header, as the route says. File servers may send CSV with a binary type.
+/// Whether the responses are tables with a header. File servers may send CSV with a binary type.
 fn are_declared_tables<'r>(
     mut responses: impl Iterator<Item = &'r Record>,
     header: TableHeader,
 ) -> bool {
-    header == TableHeader::Present
-        && responses.all(|record| !record.json && (is_text(record) || looks_like_text(record)))
+    responses.all(|record| {
+        header.is_in(record) == Some(true)
+            && !record.json
+            && (is_text(record) || looks_like_text(record))
+    })
 }
 
 fn looks_like_text(record: &Record) -> bool {
@@ -212,7 +258,8 @@ pub(super) fn is_empty_data(record: &Record, header: TableHeader) -> bool {
     if record.status != Status::Ok || !record.body.is_empty() || record.kind.is_empty() {
         return false;
     }
-    let is_default_html = header == TableHeader::Unknown && essence(&record.kind) == "text/html";
+    let is_default_html =
+        header == TableHeader::ByContentType && essence(&record.kind) == "text/html";
     is_table(record) || (record.http != Some(204) && !record.json && !is_default_html)
 }
 
@@ -222,7 +269,6 @@ pub(super) fn joined_bodies<'r>(
     responses: impl Iterator<Item = &'r Record>,
     header: TableHeader,
 ) -> Merged {
-    let mut warnings = Vec::new();
     let mut responses: Vec<&Record> = responses.filter(|record| !record.json).collect();
     let body = if are_declared_tables(responses.iter().copied(), header) {
         if !responses.iter().all(|record| table::is_blank(record)) {
@@ -230,7 +276,7 @@ pub(super) fn joined_bodies<'r>(
         }
         table::joined(&responses)
     } else if responses.iter().all(|record| is_text(record)) {
-        joined_texts(&responses, header, &mut warnings)
+        joined_texts(&responses)
     } else {
         let bodies: Vec<&[u8]> = responses.iter().map(|record| &record.body[..]).collect();
         bodies.concat()
@@ -243,75 +289,33 @@ pub(super) fn joined_bodies<'r>(
     Merged {
         kind: labelled.map(|it| it.kind.clone()).unwrap_or_default(),
         body: body.into(),
-        warnings,
+        warnings: Vec::new(),
     }
 }
 
-fn joined_texts(
-    responses: &[&Record],
-    declared: TableHeader,
-    warnings: &mut Vec<MergeWarning>,
-) -> Vec<u8> {
-    let Some((first, others)) = responses.split_first() else {
-        return Vec::new();
-    };
-    let first_text = without_bom(&first.body);
-    let has_header = declared == TableHeader::Unknown && may_have_header(first);
-    let mut removed = 0;
-    let header = has_header.then(|| split_first_row(&first_text).0);
-
-    // Only the first text keeps its byte-order mark.
+fn joined_texts(responses: &[&Record]) -> Vec<u8> {
     let bytes = responses.iter().map(|record| record.body.len() + 1);
     let mut body = Vec::with_capacity(bytes.sum());
-    body.extend_from_slice(&first.body);
-    end_line(&mut body);
-    for record in others {
-        let text = without_bom(&record.body);
-        let mut rows = &text[..];
-        if let Some(header) = header {
-            let (first_row, rest) = split_first_row(&text);
-            if first_row == header {
-                rows = rest;
-                removed += 1;
-            }
+    for record in responses {
+        // Only the first text keeps its byte-order mark.
+        if body.is_empty() {
+            body.extend_from_slice(&record.body);
+        } else {
+            body.extend_from_slice(&without_bom(&record.body));
         }
-        body.extend_from_slice(rows);
-        end_line(&mut body);
-    }
-    if removed > 0 {
-        warnings.push(MergeWarning::RemovedRows(removed));
+        if !body.ends_with(b"\n") {
+            body.push(b'\n');
+        }
     }
     body
 }
 
-fn end_line(body: &mut Vec<u8>) {
-    if !body.ends_with(b"\n") {
-        body.push(b'\n');
-    }
-}
-
-/// Whether a response is a table whose first row may name the columns (RFC 4180, 3).
-fn may_have_header(record: &Record) -> bool {
-    let header = parameter(&record.kind, "header");
-    let is_absent = header.is_some_and(|header| header.eq_ignore_ascii_case("absent"));
-    is_table(record) && !is_absent
+fn header_parameter(record: &Record) -> Option<String> {
+    let value = parameter(&record.kind, "header").filter(|_| is_table(record))?;
+    Some(value.to_ascii_lowercase())
 }
 
 fn is_table(record: &Record) -> bool {
     const TABLES: [&str; 3] = ["text/csv", "application/csv", "text/tab-separated-values"];
     TABLES.contains(&essence(&record.kind).as_str())
-}
-
-/// The first row of a table without its line break, and the other rows. A line break in quotes ends no row.
-fn split_first_row(table: &[u8]) -> (&[u8], &[u8]) {
-    let mut in_quotes = false;
-    for (at, byte) in table.iter().enumerate() {
-        if *byte == b'"' {
-            in_quotes = !in_quotes;
-        } else if *byte == b'\n' && !in_quotes {
-            let row = &table[..at];
-            return (row.strip_suffix(b"\r").unwrap_or(row), &table[at + 1..]);
-        }
-    }
-    (table, &[])
 }

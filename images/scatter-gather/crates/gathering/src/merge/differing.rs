@@ -1,107 +1,21 @@
-//! Finds the fields that `group` copies from the first entry of a group although other entries have other values, and
-//! names them in a response header.
+//! Names the members that `keep` has copied although shards disagree, in a response header.
 
 use std::collections::BTreeSet;
 
 use http::{HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use serde_json::value::RawValue;
 
-use crate::json::{Pointer, canonical, list, object};
+use crate::json::Pointer;
 
 /// The response header that names the differing fields.
 pub static HEADER: HeaderName = HeaderName::from_static("scatter-differing");
 
-/// Maximum number of fields that are reported. Leaves choose the names, and proxies limit the size of headers.
+/// Maximum number of fields that are reported. Proxies limit the size of headers.
 const FIELDS_MAX: usize = 16;
 /// A longer pointer is truncated in the header.
 const POINTER_BYTES_MAX: usize = 128;
 /// ASCII characters that are percent-encoded in the header. So the list can be split at every comma.
 const ENCODED: &AsciiSet = &CONTROLS.add(b'"').add(b'\\').add(b'%').add(b',');
-
-/// The values of a field in the first entry of a group and in another one. An entry may lack the field.
-type Values<'v> = [Option<&'v RawValue>; 2];
-
-/// Collects the differing fields of all groups of a result.
-pub(super) struct DifferingFields {
-    /// The fields that the route aggregates, which may differ.
-    aggregated: Vec<Pointer>,
-    found: BTreeSet<Pointer>,
-}
-
-impl DifferingFields {
-    pub(super) fn new(aggregated: Vec<Pointer>) -> Self {
-        Self {
-            aggregated,
-            found: BTreeSet::new(),
-        }
-    }
-
-    /// Compares the first entry of a group with another one.
-    pub(super) fn compare(&mut self, first: &RawValue, other: &RawValue) {
-        if first.get() != other.get() {
-            self.compare_at(Pointer::default(), Some(first), Some(other));
-        }
-    }
-
-    pub(super) fn into_sorted(self) -> Vec<Pointer> {
-        self.found.into_iter().collect()
-    }
-
-    fn compare_at(&mut self, pointer: Pointer, first: Option<&RawValue>, other: Option<&RawValue>) {
-        let is_settled = self.aggregated.contains(&pointer) || self.found.contains(&pointer);
-        if is_settled || self.found.len() == FIELDS_MAX {
-            return;
-        }
-
-        let both = first.zip(other);
-        let of_type = |opening| {
-            both.filter(|(first, other)| {
-                first.get().starts_with(opening) && other.get().starts_with(opening)
-            })
-        };
-        if let Some((first, other)) = of_type('{') {
-            self.compare_members(&pointer, first, other);
-        } else if let Some((first, other)) = of_type('[')
-            && self.has_columns(&pointer)
-        {
-            self.compare_columns(&pointer, first, other);
-        } else if first.map(canonical) != other.map(canonical) {
-            self.found.insert(pointer);
-        }
-    }
-
-    /// Whether the items of a list are separate fields, as in a row. Any other list is a single value.
-    fn has_columns(&self, pointer: &Pointer) -> bool {
-        pointer.as_str().is_empty() || self.aggregated.iter().any(|field| field.overlaps(pointer))
-    }
-
-    fn compare_members(&mut self, pointer: &Pointer, first: &RawValue, other: &RawValue) {
-        let first = object(first).unwrap_or_default();
-        let other = object(other).unwrap_or_default();
-        let only_in_other = other.keys().filter(|name| !first.contains_key(*name));
-        for name in first.keys().chain(only_in_other) {
-            let values = [&first, &other].map(|members| members.get(name).copied());
-            self.compare_child(pointer, name, values);
-        }
-    }
-
-    fn compare_columns(&mut self, pointer: &Pointer, first: &RawValue, other: &RawValue) {
-        let first = list(first).unwrap_or_default();
-        let other = list(other).unwrap_or_default();
-        for index in 0..first.len().max(other.len()) {
-            let values = [&first, &other].map(|columns| columns.get(index).copied());
-            self.compare_child(pointer, &index.to_string(), values);
-        }
-    }
-
-    fn compare_child(&mut self, parent: &Pointer, name: &str, [first, other]: Values<'_>) {
-        // Most fields are spelled alike, and need no pointer.
-        if first.map(RawValue::get) != other.map(RawValue::get) {
-            self.compare_at(parent.child(name), first, other);
-        }
-    }
-}
 
 /// The value of [`HEADER`], a list of strings (RFC 9651) such as `"/late", "/tags"`. `from_leaves` are the values that
 /// leaves have sent because they are roots themselves. Returns `None` if no field differs.

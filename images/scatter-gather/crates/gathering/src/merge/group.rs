@@ -1,14 +1,14 @@
 //! The merger `group`: makes one entry of all entries with the same key.
 //!
-//! The values that the route lists are merged as SQL would aggregate them, and all other values are copied from the
-//! first entry.
+//! The values that the route lists are merged as SQL would aggregate them, and all other values must be equal
+//! within a group.
 
 use std::borrow::Cow;
 use std::slice;
 
 use serde_json::value::RawValue;
 
-use super::differing::DifferingFields;
+use super::copied::CopiedColumns;
 use super::documents::{Document, addend_at, check_average, entries_and_lengths};
 use super::error::MergeError;
 use super::partition::{Members, Partition};
@@ -86,7 +86,7 @@ impl Group {
     /// Returns the document with one entry for each key.
     ///
     /// # Errors
-    /// No entry has a place that the route names, or a sum is too large.
+    /// No entry has a place that the route names, a copied value differs within a group, or a sum is too large.
     pub(super) fn merge(
         &self,
         documents: &[Document<'_>],
@@ -96,7 +96,7 @@ impl Group {
         self.check_keys(&entries)?;
         let partition = Partition::new(&entries, |entry| self.key(entry))?;
         warnings.extend(self.missing_groups(documents, &lengths, partition.groups().count()));
-        warnings.extend(self.different_values(&partition));
+        self.check_copied_columns(&partition)?;
 
         // The entries of all groups show together whether texts stand for numbers.
         let mut extremes = Vec::with_capacity(self.extremes.len());
@@ -222,20 +222,19 @@ impl Group {
         None
     }
 
-    /// Finds the fields that are copied from the first entry of a group, although another entry has another value.
-    fn different_values(&self, partition: &Partition<'_, '_>) -> Option<MergeWarning> {
+    /// Fails if the entries of a group differ in a value that is copied from the first one.
+    fn check_copied_columns(&self, partition: &Partition<'_, '_>) -> Result<(), MergeError> {
         let mut merged = self.sums.clone();
         merged.extend(self.extremes.iter().map(|field| field.at.clone()));
         merged.extend(self.averages.iter().map(|average| average.at.clone()));
 
-        let mut fields = DifferingFields::new(merged);
+        let columns = CopiedColumns::all_but(merged);
         for members in partition.groups() {
             for other in members.iter().skip(1) {
-                fields.compare(members.first(), other);
+                columns.compare(members.first(), other)?;
             }
         }
-        let pointers = fields.into_sorted();
-        (!pointers.is_empty()).then_some(MergeWarning::DifferentValues { pointers })
+        Ok(())
     }
 }
 

@@ -105,14 +105,15 @@ fn read(text: &str) -> Value {
 
 fn merge(builtin: &Builtin, bodies: Vec<String>) -> String {
     let records = bodies.into_iter().enumerate().map(|(shard, body)| {
-        assert_eq!(builtin.check(body.as_bytes(), true), Ok(()), "{body}");
-        Record {
+        let record = Record {
             shard: ShardNumber(shard),
             status: Status::Ok,
             json: true,
             body: body.into(),
             ..Record::default()
-        }
+        };
+        assert_eq!(builtin.check(&record), Ok(()), "{record:?}");
+        record
     });
     let merged = builtin.merge(&records.collect::<Vec<_>>()).unwrap();
     String::from_utf8(merged.body.to_vec()).unwrap()
@@ -146,7 +147,7 @@ fn mergers_agree_with_exact_numbers() {
 
         assert_eq!(
             entries(&merge(
-                &Builtin::Concat(crate::merge::builtin::TableHeader::Unknown),
+                &Builtin::Concat(crate::merge::builtin::TableHeader::ByContentType),
                 bodies()
             )),
             all

@@ -8,8 +8,7 @@ use serde_json::value::RawValue;
 use super::documents::Document;
 use super::error::MergeError;
 use super::members;
-use super::warning::MergeWarning;
-use crate::json::{canonical, entries, is_null, is_truthy, raw_members, unquoted, write_list};
+use crate::json::{canonical, entries, is_null, raw_members, unquoted, write_list};
 use crate::shard::ShardNumber;
 
 /// Decides how the merger `object` treats a list that several shards have at the same place.
@@ -17,8 +16,6 @@ use crate::shard::ShardNumber;
 pub enum EqualLists {
     /// The list appears once, because the shards describe the same thing, such as a pair of coordinates.
     Once,
-    /// The route does not set this option. The list appears once, and that is reported as a [`MergeWarning`].
-    Unspecified,
     /// The lists are joined, because each shard has responded for its own part of the data or of the request.
     Joined,
 }
@@ -38,34 +35,18 @@ struct Joiner {
     text: String,
     /// The place of the values that are being joined.
     pointer: String,
-    /// Where a shard has another value than a shard before it.
-    conflict: Finding,
-    /// Where a list with entries was left out, because a shard before has the same list.
-    dropped_list: Finding,
+    /// The lowest shard that has another value than a shard before it, with the first such place.
+    conflict: Option<(ShardNumber, String)>,
 }
-
-/// The lowest shard of which something was noted, with the first such place in that shard.
-#[derive(Default)]
-struct Finding(Option<(ShardNumber, String)>);
 
 /// Joins the objects of several shards. `null` counts as absent, so any other value takes its place.
 ///
 /// # Errors
 /// Two shards have different values at the same place.
-pub(super) fn nest(
-    documents: &[Document<'_>],
-    equal_lists: EqualLists,
-    warnings: &mut Vec<MergeWarning>,
-) -> Result<String, MergeError> {
+pub(super) fn nest(documents: &[Document<'_>], equal_lists: EqualLists) -> Result<String, MergeError> {
     let mut joiner = Joiner::new(documents, Lists::Appended(equal_lists));
     joiner.join_objects(&without_nulls(documents));
     joiner.check_conflict()?;
-
-    if equal_lists == EqualLists::Unspecified
-        && let Some((_, pointer)) = joiner.dropped_list.0
-    {
-        warnings.push(MergeWarning::DroppedList { pointer });
-    }
     Ok(joiner.text)
 }
 
@@ -96,13 +77,12 @@ impl Joiner {
             lists,
             text: String::with_capacity(bytes.sum()),
             pointer: String::new(),
-            conflict: Finding::default(),
-            dropped_list: Finding::default(),
+            conflict: None,
         }
     }
 
     fn check_conflict(&self) -> Result<(), MergeError> {
-        let Some((shard, pointer)) = &self.conflict.0 else {
+        let Some((shard, pointer)) = &self.conflict else {
             return Ok(());
         };
         let pointer = if pointer.is_empty() {
@@ -192,7 +172,7 @@ impl Joiner {
 
     fn append_lists(&mut self, lists: &[Document<'_>], equal_lists: EqualLists) {
         let mut kept = Vec::new();
-        for &(shard, list) in lists {
+        for &(_, list) in lists {
             let is_equal = |other: &&RawValue| {
                 entries(other)
                     .map(canonical)
@@ -200,8 +180,6 @@ impl Joiner {
             };
             if equal_lists == EqualLists::Joined || !kept.iter().any(is_equal) {
                 kept.push(list);
-            } else if is_truthy(list) {
-                self.dropped_list.note(shard, &self.pointer);
             }
         }
         match kept[..] {
@@ -213,18 +191,10 @@ impl Joiner {
 
     /// Notes a conflict unless all values fit.
     fn require(&mut self, values: &[Document<'_>], fits: impl Fn(&RawValue) -> bool) {
-        if let Some((shard, _)) = values.iter().find(|(_, value)| !fits(value)) {
-            self.conflict.note(*shard, &self.pointer);
-        }
-    }
-}
-
-// === impl Finding ===
-
-impl Finding {
-    fn note(&mut self, shard: ShardNumber, pointer: &str) {
-        if self.0.as_ref().is_none_or(|(lowest, _)| shard < *lowest) {
-            self.0 = Some((shard, pointer.to_owned()));
+        if let Some((shard, _)) = values.iter().find(|(_, value)| !fits(value))
+            && self.conflict.as_ref().is_none_or(|(lowest, _)| shard < lowest)
+        {
+            self.conflict = Some((*shard, self.pointer.clone()));
         }
     }
 }

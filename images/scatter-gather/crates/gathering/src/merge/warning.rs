@@ -6,12 +6,6 @@ use crate::shard::ShardNumber;
 /// A reason why a merged response may not be the one that the user expects.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum MergeWarning {
-    /// `concat` has taken this many rows for repeated headers.
-    #[error(
-        "`concat` has removed {0} first rows that equal that of the first shard; set `table-header: false` \
-         in the route if they are data, or `table-header: true` if they name the columns"
-    )]
-    RemovedRows(usize),
     /// `topk`: a shard may have entries that belong in the result, and has not sent them.
     #[error(
         "shard {shard} sent {sent} entries at {at} and may have others that belong in the \
@@ -55,17 +49,6 @@ pub enum MergeWarning {
         /// Where the response has its list.
         at: Pointer,
     },
-    /// `group`: the entries of a group differ in fields that are copied from the first one.
-    #[error(
-        "the entries of a group have different values at {}, and `group` copies those of \
-         the first entry; if that is wrong, name these fields in `key`, `sum`, `count`, \
-         `min`, `max` or `avg`, or remove them from the responses of the leaves",
-        comma_separated(.pointers)
-    )]
-    DifferentValues {
-        /// Where an entry has these fields.
-        pointers: Vec<Pointer>,
-    },
     /// `keep`: the shards disagree about a member that is copied from the first one.
     #[error(
         "the shards sent different values at {at}, and `keep` copies that of the first shard; \
@@ -74,16 +57,6 @@ pub enum MergeWarning {
     DifferentMember {
         /// Where the responses have the member.
         at: Pointer,
-    },
-    /// `object`: a list was dropped because it equals that of another shard, and the route does not set `equal-lists`.
-    #[error(
-        "several shards sent the same list at {pointer}, and `object` keeps it once; set \
-         `equal-lists: join` in the route to keep the entries of all shards, or \
-         `equal-lists: once` if one list is right"
-    )]
-    DroppedList {
-        /// Where the responses have the list, as a JSON pointer.
-        pointer: String,
     },
 }
 
@@ -95,9 +68,4 @@ impl MergeWarning {
             Self::MissingEntries { .. } | Self::MissingGroups { .. } | Self::TruncatedList { .. }
         )
     }
-}
-
-fn comma_separated(pointers: &[Pointer]) -> String {
-    let pointers: Vec<String> = pointers.iter().map(Pointer::to_string).collect();
-    pointers.join(", ")
 }

@@ -5,16 +5,19 @@ use crate::merge::ranking::{Order, SortField, Texts};
 use crate::merge::total::Total;
 use crate::shard::ShardNumber;
 
-fn merged(builtin: &Builtin, bodies: &[&str]) -> Result<String, MergeError> {
-    let record = |(shard, body): (usize, &&str)| Record {
+fn record(shard: usize, body: &str) -> Record {
+    Record {
         shard: ShardNumber(shard),
         status: Status::Ok,
         json: serde_json::from_str::<&RawValue>(body).is_ok(),
-        body: (*body).to_owned().into(),
+        body: body.to_owned().into(),
         took: std::time::Duration::from_micros(100 - shard as u64),
         ..Record::default()
-    };
-    let records: Vec<_> = bodies.iter().enumerate().map(record).collect();
+    }
+}
+
+fn merged(builtin: &Builtin, bodies: &[&str]) -> Result<String, MergeError> {
+    let records: Vec<_> = (0..).zip(bodies).map(|(shard, body)| record(shard, body)).collect();
     builtin
         .merge(&records)
         .map(|it| String::from_utf8_lossy(&it.body).into_owned())
@@ -50,12 +53,12 @@ fn each_merger_gives_the_expected_result() {
     });
     for (builtin, bodies, expected) in [
         (
-            Builtin::Concat(TableHeader::Unknown),
+            Builtin::Concat(TableHeader::ByContentType),
             &["[1, 2]", "", "[3]"][..],
             "[1,2,3]",
         ),
         (
-            Builtin::Concat(TableHeader::Unknown),
+            Builtin::Concat(TableHeader::ByContentType),
             &["a", "b\n"],
             "a\nb\n",
         ),
@@ -151,7 +154,7 @@ fn copied_values_keep_their_original_text() {
     let rows = [
         r#"{"r":[{"z":1.10,"id":12345678901234567890123,"n":{"a":1e0},"m":[2]}]}"#,
         r#"{"r":[{"z":1.1,"id":12345678901234567890124,"n":{"a":9007199254740993},"m":[0.1]},
-                 {"z":0,"id":12345678901234567890123,"n":{"a":9007199254740993},"m":[0.1]}]}"#,
+                 {"z":1.1,"id":12345678901234567890123,"n":{"a":9007199254740993},"m":[0.1]}]}"#,
     ];
     let values = [
         r#"{"v":12345678901234567890123}"#,
@@ -244,8 +247,9 @@ fn conflicting_and_unusable_values_are_errors() {
         (Builtin::Vote(at("/a")), "{}"),
         (Builtin::Histogram(at("")), r#"{"a":"b"}"#),
     ] {
-        assert!(builtin.check(body.as_bytes(), true).is_err(), "{builtin:?}");
-        assert!(builtin.check(b"<html>", false).is_err(), "{builtin:?}");
+        for body in [body, "<html>"] {
+            assert!(builtin.check(&record(0, body)).is_err(), "{builtin:?}");
+        }
     }
     assert!(merged(&Builtin::Sum(at("")), &["1.7e308", "1.7e308"]).is_err());
 }

@@ -33,7 +33,7 @@ fn merge(group: &Group, responses: &[&str]) -> Result<(String, Option<MergeWarni
 }
 
 #[test]
-fn copied_fields_of_any_type_that_differ_are_reported() {
+fn copied_fields_of_any_type_that_differ_fail_the_merge() {
     let sums = r#""n":0,"a/b":[0]"#;
     for (first, second, expected) in [
         (r#""max":10"#, r#""max":99"#, Some("/max")),
@@ -41,7 +41,7 @@ fn copied_fields_of_any_type_that_differ_are_reported() {
         (r#""max":"9.89""#, r#""max":"9.92""#, Some("/max")),
         (r#""max":null"#, r#""max":99"#, Some("/max")),
         (r#""max":10"#, r#""max":null"#, Some("/max")),
-        (r#""unit":"kg""#, r#""max":99"#, Some("/max /unit")),
+        (r#""unit":"kg""#, r#""max":99"#, Some("/unit")),
         (r#""s":{"p":[1,2]}"#, r#""s":{"p":[1,3]}"#, Some("/s/p")),
         (r#""at":"2026-01-09""#, r#""at":"2026-01-10""#, Some("/at")),
         (r#""max":"1""#, r#""max":"+Inf""#, Some("/max")),
@@ -57,12 +57,11 @@ fn copied_fields_of_any_type_that_differ_are_reported() {
         let text = format!(
             r#"[{{{sums},"k":1,{first}}},{{{sums},"k":2,"max":0}},{{{sums},"k":1.0,{second}}}]"#
         );
-        let (_, warning) = merge(&group(&["/n", "/a~1b/0"]), &[&text]).unwrap();
+        let result = merge(&group(&["/n", "/a~1b/0"]), &[&text]);
 
-        let expected = expected.map(|pointers| MergeWarning::DifferentValues {
-            pointers: pointers.split(' ').map(at).collect(),
-        });
-        assert_eq!(warning, expected, "{text}");
+        let error = result.err().map(|error| error.to_string());
+        let column = error.as_deref().and_then(|it| it.split_once("differ at ")?.1.split(';').next());
+        assert_eq!(column, expected, "{text}");
     }
 }
 
