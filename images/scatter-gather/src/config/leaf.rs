@@ -20,18 +20,19 @@ use super::url::{Protocol, Target, Template, URL};
 
 /// Describes the value of `leaf`, for error messages.
 pub(super) const LEAF: &str = "the URL of the leaves, such as {url: \"http://leaf-{shard}:8000/\"}";
+pub(super) const SHARDS_MAX: usize = 1024;
 const HEADER: &str = "the name of an HTTP header, such as x-tenant";
 
 /// The servers of a route. Set one of `url`, `shard-urls`, `replica-urls` and `file`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct LeafKeys {
-    /// URL or list of URLs, with the optional placeholders `{shard}`, `{shards}` and `{replica}`.
-    url: Option<Urls>,
+    /// One URL for all shards, with the optional placeholders `{shard}`, `{shards}` and `{replica}`.
+    url: Option<Deferred<String>>,
     /// One URL or list of replicas per shard.
-    shard_urls: Option<Urls>,
+    shard_urls: Option<Deferred<OneOrList<OneOrList<String>>>>,
     /// URLs of replicas that each serve every shard.
-    replica_urls: Option<Urls>,
+    replica_urls: Option<Deferred<OneOrList<String>>>,
     /// File with one line of URLs per shard. Reloaded when it changes.
     file: Option<FilePath>,
     /// Number of replicas per shard, for `{replica}`.
@@ -55,7 +56,6 @@ pub(super) struct LeafKeys {
     partial: OneOrList<JsonPointer>,
 }
 
-type Urls = Deferred<OneOrList<OneOrList<String>>>;
 type Replicas = Number<1, 64>;
 
 scalar!(Header(HeaderName), HEADER, |text| text.parse().ok());
@@ -97,18 +97,18 @@ impl Leaf {
         }
         let keys: LeafKeys = field.deserialize()?;
         let url_keys = [
-            ("url", keys.url),
-            ("shard-urls", keys.shard_urls),
-            ("replica-urls", keys.replica_urls),
+            ("url", keys.url.map(|it| it.field(field))),
+            ("shard-urls", keys.shard_urls.map(|it| it.field(field))),
+            ("replica-urls", keys.replica_urls.map(|it| it.field(field))),
         ];
         let mut lists = Vec::new();
         for (key, urls) in url_keys {
-            lists.extend(urls.map(|urls| (key, urls.field(field))));
+            lists.extend(urls.map(|urls| (key, urls)));
         }
 
         let replicas = keys.replicas.0;
         let targets = if keys.file.is_none() {
-            targets(field, &lists, shards, replicas, warnings)?
+            targets(field, &lists, shards, replicas)?
         } else if replicas > 1 {
             return Err(field.unexpected(
                 "`replicas` beside `file`",
@@ -123,6 +123,7 @@ impl Leaf {
         };
 
         let ca = keys.ca.map(|path| certificates(&path.0)).transpose();
+        let shards = shards.unwrap_or(targets.len().max(1));
         Ok(Self {
             targets,
             file: keys.file.map(|path| path.0),
@@ -132,7 +133,7 @@ impl Leaf {
             fixed_headers: header_files::read(
                 &field.at("header-files"),
                 keys.header_files,
-                shards.unwrap_or(1),
+                shards,
             )?,
             partial: pointers(keys.partial),
         })
@@ -153,7 +154,6 @@ fn targets(
     lists: &[(&str, Field<'_>)],
     shards: Option<usize>,
     replicas: usize,
-    warnings: &mut Vec<String>,
 ) -> Result<Vec<Vec<Target>>, ConfigError> {
     let (key, list) = match lists {
         [] => ("url", leaf.require("url", URL)?),
@@ -163,28 +163,24 @@ fn targets(
             return Err(leaf.unexpected(found, "only one of them"));
         }
     };
+    if key == "url" && list.items().is_ok() {
+        return Err(list.unexpected(
+            "a list",
+            "one URL; rename the key to `shard-urls` if each server has its own part of the data, \
+             or to `replica-urls` if each has all of it",
+        ));
+    }
     let urls = one_or_more(&list)?;
     if urls.is_empty() {
         return Err(leaf.unexpected("an empty list of URLs", URL));
     }
 
-    match (key, shards) {
-        ("shard-urls", _) if replicas > 1 => Err(leaf.unexpected(
+    match key {
+        "shard-urls" if replicas > 1 => Err(leaf.unexpected(
             "`replicas` beside `shard-urls`",
             "`shard-urls` without `replicas`, with a list of URLs for each shard",
         )),
-        ("shard-urls", _) => targets_by_shard(leaf, &urls, shards.unwrap_or(1)),
-        ("url", Some(shards)) if has_item_for_each_shard(&urls, shards) => {
-            if urls.iter().all(|url| url.written().is_some()) {
-                let warning = leaf.error(format!(
-                    "`url` has as many URLs as the route has shards, so each URL is the only leaf \
-                     of one shard; write `shard-urls` instead of `url` if that is meant, or \
-                     `replica-urls` if each URL serves all {shards} shards"
-                ));
-                warnings.push(warning.to_string());
-            }
-            targets_by_shard(leaf, &urls, shards)
-        }
+        "shard-urls" => targets_by_shard(leaf, &urls, shards),
         _ => targets_of_all_shards(leaf, &urls, shards, replicas),
     }
 }
@@ -231,27 +227,21 @@ fn targets_of_all_shards(
     Ok(targets)
 }
 
-/// Whether each item of the list `url` belongs to one shard. This is so if the items are lists themselves. It is
-/// also so if there are as many URLs as shards, and no URL contains `{shard}`.
-fn has_item_for_each_shard(urls: &[Field<'_>], shards: usize) -> bool {
-    let has_lists = urls.iter().any(|url| url.written().is_none());
-    let has_placeholder = urls
-        .iter()
-        .any(|url| url.written().is_some_and(|url| url.contains("{shard}")));
-    has_lists || (shards > 1 && urls.len() == shards && !has_placeholder)
-}
-
 /// The replicas of each shard, from a list with one item for each shard. An item is a URL or a list of URLs.
 fn targets_by_shard(
     leaf: &Field<'_>,
     items: &[Field<'_>],
-    shards: usize,
+    written_shards: Option<usize>,
 ) -> Result<Vec<Vec<Target>>, ConfigError> {
-    if items.len() != shards {
+    let shards = items.len();
+    if let Some(written) = written_shards.filter(|written| *written != shards) {
         return Err(leaf.unexpected(
-            format!("lists for {} shards", items.len()),
-            format!("a list for each shard, because `shards` of the route is {shards}"),
+            format!("URLs for {shards} shards"),
+            format!("{written}, because `shards` of the route is {written}; `shard-urls` needs no `shards`"),
         ));
+    }
+    if shards > SHARDS_MAX {
+        return Err(leaf.unexpected(format!("URLs for {shards} shards"), format!("at most {SHARDS_MAX}")));
     }
     let mut targets = Vec::with_capacity(shards);
     for (shard, item) in ShardNumber::all(shards).zip(items) {

@@ -16,7 +16,7 @@ use management::settings::{Expected, Field, scalar, words};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::leaf::{LEAF, Leaf, LeafKeys};
+use super::leaf::{LEAF, Leaf, LeafKeys, SHARDS_MAX};
 use super::merge::{JsonPointer, MERGE, MergeConfig, MergeValue, keeping, merge};
 use super::url::canonical;
 
@@ -28,9 +28,6 @@ const POLICY: &str = "all, best-effort, {min: 0.9} or {first: 1}";
 
 /// Allows any origin, but without credentials.
 pub(crate) const ANY_ORIGIN: &str = "*";
-
-const SHARDS_DEFAULT: usize = 1;
-const SHARDS_MAX: usize = 1024;
 
 /// A route handles the requests for one path.
 #[derive(Deserialize, JsonSchema)]
@@ -46,8 +43,7 @@ pub(super) struct RouteKeys {
     /// JSON pointers to members that are copied from the leaves' responses into the merged one, such as `[/status]`.
     #[serde(default)]
     keep: OneOrList<JsonPointer>,
-    /// Number of shards, at most 1,024.
-    #[schemars(extend("default" = SHARDS_DEFAULT))]
+    /// Number of shards, at most 1,024. Defaults to the length of `shard-urls`, or to 1.
     shards: Option<Number<1, SHARDS_MAX>>,
     /// Deadline for the whole request. The last 10% (at most 500 ms) is reserved for merging, or 20% with a merge
     /// container.
@@ -247,8 +243,8 @@ impl Route {
         }
 
         let written_shards = keys.shards.map(|shards| shards.0);
-        let shards = written_shards.unwrap_or(SHARDS_DEFAULT);
         let leaf = Leaf::read(&keys.leaf.field(field), written_shards, warnings)?;
+        let shards = written_shards.unwrap_or(leaf.targets.len().max(1));
         let mut required = Vec::new();
         if let Some(list) = keys.required {
             for shard in list.field(field).items()? {

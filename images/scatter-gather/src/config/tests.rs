@@ -38,7 +38,10 @@ fn replicas_are_counted_listed_or_found_by_name() {
             "{url: 'http://a-{replica}', replicas: 2}",
             &["a-0:80", "a-1:80"][..],
         ),
-        ("{url: ['https://a', 'http://b:1/x']}", &["b:1", "a:443"]),
+        (
+            "{replica-urls: ['https://a', 'http://b:1/x']}",
+            &["b:1", "a:443"],
+        ),
         ("{url: 'http://_http._tcp.leaf'}", &["_http._tcp.leaf"]),
         ("{url: 'http://[::1]'}", &["[::1]:80"]),
         ("{url: 'http://a:+81'}", &["a:81"]),
@@ -54,27 +57,44 @@ fn replicas_are_counted_listed_or_found_by_name() {
 }
 
 #[test]
-fn only_a_list_that_could_name_shards_or_replicas_causes_a_warning() {
-    let shard_each = [vec!["a:80"], vec!["b:80"]];
-    let all_for_each = [vec!["a:80", "b:80"], vec!["a:80", "b:80"]];
-    for (leaf, expected, is_ambiguous) in [
-        ("url: [http://a, http://b]", &shard_each, true),
-        ("url: [[http://a], [http://b]]", &shard_each, false),
-        ("shard-urls: [http://a, http://b]", &shard_each, false),
-        ("replica-urls: [http://a, http://b]", &all_for_each, false),
-        ("url: ['http://a/{shard}', http://b]", &all_for_each, false),
+fn the_key_says_whether_urls_are_shards_or_replicas() {
+    for (leaf, expected) in [
+        (
+            "leaf: {shard-urls: [http://a, [http://b, http://c]]}",
+            "a:80; b:80 c:80",
+        ),
+        (
+            "shards: 2, leaf: {shard-urls: [http://a, http://b]}",
+            "a:80; b:80",
+        ),
+        ("leaf: {replica-urls: [http://a, http://b]}", "a:80 b:80"),
+        (
+            "shards: 2, leaf: {replica-urls: [http://a, http://b]}",
+            "a:80 b:80; a:80 b:80",
+        ),
     ] {
-        let text = format!("routes:\n- {{path: /, merge: raw, shards: 2, leaf: {{{leaf}}}}}");
-        let config = read(Path::new("r.yml"), &text).unwrap();
-        for (targets, expected) in config.routes[0].leaf.targets.iter().zip(expected) {
-            let found: Vec<&str> = targets.iter().map(|it| it.authority.as_str()).collect();
-            assert_eq!(&found, expected, "{leaf}");
-        }
+        let route = route(leaf).unwrap();
+        let hosts = |replicas: &Vec<Target>| {
+            replicas
+                .iter()
+                .map(Target::host)
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        let shards: Vec<String> = route.leaf.targets.iter().map(hosts).collect();
+        assert_eq!(shards.join("; "), expected, "{leaf}");
+        assert_eq!(route.shards, shards.len(), "{leaf}");
+    }
 
-        assert_eq!(config.warnings.len(), usize::from(is_ambiguous), "{leaf}");
-        for warning in &config.warnings {
+    for shards in ["", "shards: 2, ", "shards: 3, "] {
+        for urls in [
+            "[http://a]",
+            "[http://a, http://b]",
+            "[[http://a], [http://b]]",
+        ] {
+            let error = route(&format!("{shards}leaf: {{url: {urls}}}")).unwrap_err();
             for part in ["r.yml:2", "`shard-urls`", "`replica-urls`"] {
-                assert!(warning.contains(part), "{warning}");
+                assert!(error.contains(part), "{error}");
             }
         }
     }

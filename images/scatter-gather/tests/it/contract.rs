@@ -139,7 +139,7 @@ fn roots_can_be_nested_and_loops_are_refused() {
     let gone = testing::free_address();
     let below = Root::start(&[
         &format!(
-            "path: /, shards: 2, leaf: {{url: ['http://{}/?part={{shard}}&of=2']}}, merge: object",
+            "path: /, shards: 2, leaf: {{url: 'http://{}/?part={{shard}}&of=2'}}, merge: object",
             leaf.address
         ),
         &format!("path: /half, leaf: {{url: 'http://{gone}'}}, merge: first"),

@@ -48,7 +48,7 @@ fn a_replica_that_always_times_out_is_avoided() {
     let good = slow_leaf(Duration::ZERO);
     let frozen = slow_leaf(wait::LONGEST);
     let root = Root::start(&[&format!(
-        "path: /, leaf: {{url: ['http://{}/', 'http://{}/']}}, merge: concat, timeout: 200ms",
+        "path: /, leaf: {{replica-urls: ['http://{}/', 'http://{}/']}}, merge: concat, timeout: 200ms",
         good.address, frozen.address
     )]);
     let failed = |count: usize| (0..count).filter(|_| root.get("/").status != 200).count();

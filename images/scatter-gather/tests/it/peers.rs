@@ -184,7 +184,7 @@ fn the_highest_values_of_two_prometheus_servers() {
 
     let root = Root::start(&[&format!(
         "path: /api/v1/query, shards: 2, timeout: 20s, \
-         leaf: {{url: ['http://127.0.0.1:{one}', 'http://127.0.0.1:{other}']}}, \
+         leaf: {{shard-urls: ['http://127.0.0.1:{one}', 'http://127.0.0.1:{other}']}}, \
          merge: {{topk: {{at: /data/result, by: /value/1, n: 3}}}}"
     )]);
     let values = "vector(9)+or+label_replace(vector(1806502),\"n\",\"long\",\"\",\"\")";

@@ -254,10 +254,10 @@ fn each_shard_can_have_its_own_url() {
     let [east, west, spare] = [east, west, spare].map(|server| server.address);
     let root = Root::start(&[
         &format!(
-            "path: /plain, shards: 2, merge: concat, leaf: {{url: ['http://{east}/', 'http://{west}/']}}"
+            "path: /plain, shards: 2, merge: concat, leaf: {{shard-urls: ['http://{east}/', 'http://{west}/']}}"
         ),
         &format!(
-            "path: /copies, shards: 2, merge: concat, leaf: {{url: [['http://{east}/'], ['http://{west}/', 'http://{spare}/']]}}"
+            "path: /copies, shards: 2, merge: concat, leaf: {{shard-urls: [['http://{east}/'], ['http://{west}/', 'http://{spare}/']]}}"
         ),
     ]);
     for _ in 0..20 {

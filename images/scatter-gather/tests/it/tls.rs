@@ -88,7 +88,7 @@ fn https_leaves_are_never_called_in_plain_text() {
     for protocol in ["h2c", "http1"] {
         leaves.push(format!("{{url: '{secure}', protocol: {protocol}}}"));
         leaves.push(format!(
-            "{{url: ['{secure}', '{secure}/again'], protocol: {protocol}}}"
+            "{{replica-urls: ['{secure}', '{secure}/again'], protocol: {protocol}}}"
         ));
         leaves.push(format!(
             "{{file: {}, protocol: {protocol}}}",

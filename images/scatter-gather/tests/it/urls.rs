@@ -221,7 +221,7 @@ fn check_refuses_urls_that_cannot_be_called() {
         let url = quoted(&written.replace("HOST", "127.0.0.1:1"));
         let of_leaf = format!("routes:\n- path: /\n  merge: concat\n  leaf:\n    url: {url}\n");
         let of_list = format!(
-            "routes:\n- path: /\n  merge: concat\n  leaf:\n    url:\n    - http://a\n    - {url}\n"
+            "routes:\n- path: /\n  merge: concat\n  leaf:\n    replica-urls:\n    - http://a\n    - {url}\n"
         );
         let of_merge =
             format!("routes:\n- path: /\n  leaf: {{url: http://a}}\n  merge:\n    url: {url}\n");
@@ -302,7 +302,7 @@ fn check_looks_at_the_url_of_each_shard() {
         "{said}"
     );
 
-    for nothing in ["{url: ''}", "{url: []}"] {
+    for nothing in ["{url: ''}", "{shard-urls: []}"] {
         let (code, said) = check(1, nothing);
         assert!(
             code == Some(2) && said.contains("a URL such as"),
