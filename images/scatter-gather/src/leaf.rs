@@ -34,6 +34,8 @@ pub(crate) struct Reply {
     pub(crate) outcome: Outcome,
     /// The response or the error. The caller adds the fields that describe the shard and its calls.
     pub(crate) record: Record,
+    /// The status or header with which the leaf marks its response as partial.
+    pub(crate) partial_mark: Option<&'static str>,
 }
 
 /// How long responses may be, in bytes.
@@ -52,16 +54,9 @@ pub(crate) struct Limits<'a> {
 /// The meaning of a leaf's status and headers, before its body is read.
 #[must_use]
 pub(crate) fn classify(status: StatusCode, headers: &HeaderMap) -> Outcome {
-    let is_set = |name| {
-        headers
-            .get(name)
-            .is_some_and(|value| is_true(value.as_bytes()))
-    };
     match status {
-        StatusCode::PARTIAL_CONTENT => Outcome::Ok { partial: true },
-        // A leaf that is itself a root marks a partial response in the same way as this process.
         status if status.is_success() => Outcome::Ok {
-            partial: is_set(&PARTIAL) || is_set(&DEGRADED),
+            partial: partial_mark(status, headers).is_some(),
         },
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => Outcome::Busy,
         StatusCode::REQUEST_TIMEOUT => Outcome::Failed,
@@ -69,6 +64,24 @@ pub(crate) fn classify(status: StatusCode, headers: &HeaderMap) -> Outcome {
         StatusCode::LOOP_DETECTED => Outcome::NonRetryable(status.as_u16()),
         status if status.is_server_error() => Outcome::Failed,
         status => Outcome::NonRetryable(status.as_u16()),
+    }
+}
+
+fn partial_mark(status: StatusCode, headers: &HeaderMap) -> Option<&'static str> {
+    let is_set = |name| {
+        headers
+            .get(name)
+            .is_some_and(|value| is_true(value.as_bytes()))
+    };
+    if status == StatusCode::PARTIAL_CONTENT {
+        Some("status 206")
+    } else if is_set(&PARTIAL) {
+        Some("the header Scatter-Partial")
+    } else if is_set(&DEGRADED) {
+        // The leaf is itself a root.
+        Some("the header Scatter-Degraded")
+    } else {
+        None
     }
 }
 
@@ -91,7 +104,11 @@ impl Limits<'_> {
 impl Reply {
     fn failed((outcome, error): Error, mut record: Record) -> Self {
         record.error = Some(error);
-        Self { outcome, record }
+        Self {
+            outcome,
+            record,
+            partial_mark: None,
+        }
     }
 
     /// The leaf was not called, because its URL combined with the client's is too long. If that holds for all shards,
@@ -142,6 +159,7 @@ pub(crate) async fn call(
             }
         }
     }
+    let partial_mark = partial_mark(status, response.headers());
     let may_be_truncated = may_be_truncated(&response);
     let codings = codings(response.headers());
 
@@ -189,7 +207,11 @@ pub(crate) async fn call(
         let error = "the leaf's response has neither Content-Length nor chunked encoding, so it may be truncated";
         record.error = Some(error.to_owned());
     }
-    Reply { outcome, record }
+    Reply {
+        outcome,
+        record,
+        partial_mark,
+    }
 }
 
 /// Whether a leaf forbids caches to store its response.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::anyhow;
 use axum::http::{HeaderMap, HeaderName};
-use gathering::json::Pointer;
+use gathering::partial::PartialMarks;
 use gathering::shard::ShardNumber;
 use management::ConfigError;
 use management::settings::values::{Deferred, FilePath, Number, OneOrList};
@@ -51,9 +51,8 @@ pub(super) struct LeafKeys {
     #[serde(default)]
     header_files: HeaderFiles,
     /// JSON pointers to fields that mark a leaf response as partial, such as `/timed_out`. Any value except `false`,
-    /// `null`, 0 and empty ones counts.
-    #[serde(default)]
-    partial: OneOrList<JsonPointer>,
+    /// `null`, 0 and empty ones counts. Defaults to `[/timed_out, /_shards/failed]` for responses with `_shards`.
+    partial: Option<OneOrList<JsonPointer>>,
 }
 
 type Replicas = Number<1, 64>;
@@ -74,8 +73,7 @@ pub(crate) struct Leaf {
     pub(crate) headers: Vec<HeaderName>,
     /// The fixed headers of each shard. Empty without `header-files`.
     pub(crate) fixed_headers: Vec<HeaderMap>,
-    /// Pointers to the fields that mark a leaf's response as partial.
-    pub(crate) partial: Vec<Pointer>,
+    pub(crate) partial: PartialMarks,
 }
 
 // === impl Leaf ===
@@ -135,7 +133,11 @@ impl Leaf {
                 keys.header_files,
                 shards,
             )?,
-            partial: pointers(keys.partial),
+            partial: keys
+                .partial
+                .map(pointers)
+                .map(PartialMarks::At)
+                .unwrap_or_default(),
         })
     }
 }
@@ -241,7 +243,10 @@ fn targets_by_shard(
         ));
     }
     if shards > SHARDS_MAX {
-        return Err(leaf.unexpected(format!("URLs for {shards} shards"), format!("at most {SHARDS_MAX}")));
+        return Err(leaf.unexpected(
+            format!("URLs for {shards} shards"),
+            format!("at most {SHARDS_MAX}"),
+        ));
     }
     let mut targets = Vec::with_capacity(shards);
     for (shard, item) in ShardNumber::all(shards).zip(items) {

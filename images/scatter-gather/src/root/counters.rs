@@ -108,7 +108,7 @@ impl ShardCounters {
         let remedy = match record.http {
             _ if record.status == Status::TooLarge => "narrow the query, or raise the limit",
             Some(200..300) => {
-                "correct the query or the route's `merge`, because the leaf's response does not fit them"
+                "check the query, the leaf's data and the route's `merge`, because the leaf's response cannot be used"
             }
             _ if is_refusal(record) => {
                 "check this shard's data and credentials, because other shards accept the same query"

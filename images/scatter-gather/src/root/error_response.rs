@@ -14,6 +14,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::fan_out::Gathered;
+use super::leaf_call::ACCEPT_PARTIAL;
 use super::typed;
 use crate::load_budget::Overloaded;
 use crate::memory_budget::{NoMemory, RequestMemory};
@@ -103,6 +104,13 @@ impl ErrorResponse {
         let detail = format!("merging the leaf responses failed: {error}");
         let error = Self::new(StatusCode::BAD_GATEWAY, ErrorCode::MergeFailed, detail);
         error.with(coverage)
+    }
+
+    /// A shard has responded with a list, and says that it has further entries which the result may need.
+    pub(super) fn truncated_list(reason: impl Display, mut coverage: Coverage) -> Self {
+        coverage.revoke(false);
+        let detail = format!("a leaf's response is incomplete: {reason}; {ACCEPT_PARTIAL}");
+        Self::new(StatusCode::BAD_GATEWAY, ErrorCode::LeavesFailed, detail).with(coverage)
     }
 
     /// Merging took too long.

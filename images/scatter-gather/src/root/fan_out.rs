@@ -233,7 +233,9 @@ impl<'a> OpenRequest<'a> {
 
     /// Reports the end of a call to [`Gather`], and records the response.
     fn add_reply(&mut self, id: CallId, reply: Reply) {
-        let Reply { outcome, record } = reply;
+        let Reply {
+            outcome, record, ..
+        } = reply;
         let was_pending = self.gather.shards()[id.index].status == Status::Pending;
         let is_success = was_pending && matches!(outcome, Outcome::Ok { .. });
         self.with(|gather, balancer, now| {

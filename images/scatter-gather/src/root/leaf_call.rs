@@ -7,14 +7,13 @@ use std::time::{Duration, Instant};
 use axum::http::{HeaderMap, Method, Uri, header};
 use gathering::balance::EndpointId;
 use gathering::gather::{Call, CallId, Outcome};
-use gathering::json::{Pointer, is_truthy};
 use gathering::media::is_json_lines;
 use gathering::merge::builtin::Builtin;
 use reqwest::Url;
-use serde_json::value::RawValue;
 use timestamps::MonotonicUs;
 
 use super::Root;
+use super::error_response::ACCEPT_PARTIAL;
 use super::leaf_request::{Attempt, Plan};
 use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Peer};
 use crate::config::MergeConfig;
@@ -87,6 +86,7 @@ impl Caller<'_> {
             }
             redirects += 1;
         };
+        self.check_complete(&mut reply);
         self.check_mergeable(&mut reply);
         reply
     }
@@ -165,16 +165,35 @@ impl Caller<'_> {
         self.end.since(self.root.now())
     }
 
-    /// Turns a successful response into a failed one if the merger of the route cannot use it. Also notices responses
-    /// whose JSON marks them as partial.
+    /// Notices a response that its leaf marks as partial. If all data is required, the call has then failed.
+    fn check_complete(&self, reply: &mut Reply) {
+        if !matches!(reply.outcome, Outcome::Ok { .. }) {
+            return;
+        }
+        let record = &mut reply.record;
+        let mut mark = reply.partial_mark.map(str::to_owned);
+        if mark.is_none() && record.json {
+            let marks = &self.plan.served.route.leaf.partial;
+            mark = marks.find(&record.body).map(|pointer| pointer.to_string());
+        }
+        let Some(mark) = mark else {
+            return;
+        };
+
+        if self.plan.needs_all_data() {
+            reply.outcome = Outcome::Failed;
+            record.error = Some(format!("the leaf marks its response as incomplete with {mark}; {ACCEPT_PARTIAL}"));
+        } else {
+            reply.outcome = Outcome::Ok { partial: true };
+        }
+    }
+
+    /// Turns a successful response into a failed one if the merger of the route cannot use it.
     fn check_mergeable(&self, reply: &mut Reply) {
         let route = &self.plan.served.route;
         let record = &mut reply.record;
-        let Outcome::Ok { partial } = &mut reply.outcome else {
+        if !matches!(reply.outcome, Outcome::Ok { .. }) {
             return;
-        };
-        if record.json && is_marked_partial(&route.leaf.partial, &record.body) {
-            *partial = true;
         }
         if matches!(route.merge, MergeConfig::Builtin(Builtin::Concat(_)))
             && is_json_lines(&record.kind)
@@ -189,20 +208,6 @@ impl Caller<'_> {
             record.error = Some(error.to_string());
         }
     }
-}
-
-/// Whether a response has a value such as `true` at one of the pointers that the route lists in `partial`.
-fn is_marked_partial(pointers: &[Pointer], body: &[u8]) -> bool {
-    if pointers.is_empty() {
-        return false;
-    }
-    let Ok(document) = serde_json::from_slice::<&RawValue>(body) else {
-        return false;
-    };
-    pointers
-        .iter()
-        .filter_map(|pointer| pointer.of(document))
-        .any(is_truthy)
 }
 
 /// The URI to which a leaf redirects a call, if it is on the same server. The root must follow such redirects

@@ -84,6 +84,11 @@ impl Plan<'_> {
         }
     }
 
+    /// Whether a shard fails if it says that its response is incomplete.
+    pub(super) fn needs_all_data(&self) -> bool {
+        self.policy.needs == Quorum::All
+    }
+
     /// Whether the first responses suffice, as in a lookup of a key that one shard has.
     pub(super) fn is_lookup(&self) -> bool {
         matches!(self.policy.needs, Quorum::First(_))

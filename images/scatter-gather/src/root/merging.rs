@@ -89,6 +89,11 @@ impl Root {
         let bytes = within(plan.end(), summary.coverage, merge.memory_needed()).await?;
         let reservation = reserve(memory, bytes).await?;
         let merged = within(plan.end(), summary.coverage, merge.merge(reservation)).await?;
+        if plan.needs_all_data()
+            && let Some(reported) = merged.warnings.iter().find(|warning| warning.is_reported())
+        {
+            return Err(ErrorResponse::truncated_list(reported, summary.coverage));
+        }
         summary.add_warnings(&merged.warnings);
         Ok(summary.finish(typed(&merged.kind, merged.body), &merge.records))
     }

@@ -32,7 +32,9 @@ fn a_page_behind_the_limit_of_a_leaf_is_degraded() {
     let topk = "{topk: {at: /hits, by: '', n: 2, page: {n: size, offset: from}}}";
     let (root, _leaf) = start(
         bodies,
-        &[&format!("merge: [{topk}, {{sum: {{at: /total}}}}]")],
+        &[&format!(
+            "merge: [{topk}, {{sum: {{at: /total}}}}], policy: {{min: 1}}"
+        )],
     );
     assert_eq!(root.get("/0").header("scatter-degraded"), None);
 
@@ -58,8 +60,8 @@ fn count_and_set_union_of_a_truncated_list_are_degraded() {
     let settings = [
         "merge: {count: {at: /a/rows}}",
         "merge: {set-union: {at: /a/rows}}",
-        "merge: {count: {at: /b/rows}}",
-        "merge: {set-union: {at: /b/rows}}",
+        "merge: {count: {at: /b/rows}}, policy: {min: 1}",
+        "merge: {set-union: {at: /b/rows}}, policy: {min: 1}",
     ];
     let (root, _leaf) = start(bodies, &settings);
     for (path, expected) in [
@@ -74,6 +76,143 @@ fn count_and_set_union_of_a_truncated_list_are_degraded() {
     }
     let warning = root.child.logged(WARNING).to_string();
     assert!(warning.contains("shard 1 reports"), "{warning}");
+}
+
+/// Returns the status of a response with the default policy, and whether `{min: 1}` marks it as degraded.
+fn judge(
+    status: u16,
+    header: &'static str,
+    bodies: [&'static str; 2],
+    settings: &str,
+) -> (u16, bool) {
+    let leaf = Server::streaming(
+        move |request, stream| match request.header("scatter-shard") {
+            Some("0") => respond(stream, 200, JSON, bodies[0]),
+            _ => respond(stream, status, &format!("{JSON}{header}"), bodies[1]),
+        },
+    );
+    let route = format!(
+        "shards: 2, leaf: {{url: 'http://{}'{settings}",
+        leaf.address
+    );
+    let root = Root::start(&[
+        &format!("path: /all, {route}"),
+        &format!("path: /min, policy: {{min: 1}}, {route}"),
+    ]);
+    let strict = root.get("/all");
+    if strict.status != 200 {
+        let problem = strict.json();
+        assert_eq!(problem["error"], "leaves_failed");
+        assert_eq!(problem["coverage"]["failed"], 1);
+        for part in ["shard 1", "incomplete", "{min: 1}"] {
+            assert!(strict.text().contains(part), "{strict:?}");
+        }
+    }
+    let tolerant = root.get("/min");
+    assert_eq!(tolerant.status, 200, "{tolerant:?}");
+    let is_degraded = tolerant.header("scatter-degraded").is_some();
+    assert_eq!(strict.header("scatter-degraded").is_some(), is_degraded);
+    (strict.status, is_degraded)
+}
+
+#[test]
+fn by_default_a_shard_fails_if_it_marks_its_response_as_partial() {
+    let failed = (502, true);
+    let complete = (200, false);
+    for (status, header, body, partial, expected) in [
+        (206, "", "{}", "", failed),
+        (200, "Scatter-Partial: ?1\r\n", "{}", "", failed),
+        (200, "Scatter-Degraded: ?1\r\n", "{}", "", failed),
+        (200, "Scatter-Partial: ?0\r\n", "{}", "", complete),
+        (
+            200,
+            "",
+            r#"{"timed_out":true,"_shards":{"failed":0}}"#,
+            "",
+            failed,
+        ),
+        (
+            200,
+            "",
+            r#"{"timed_out":false,"_shards":{"failed":3}}"#,
+            "",
+            failed,
+        ),
+        (
+            200,
+            "",
+            r#"{"timed_out":false,"_shards":{"failed":0}}"#,
+            "",
+            complete,
+        ),
+        (
+            200,
+            "",
+            r#"{"timed_out":true,"job":{"_shards":1}}"#,
+            "",
+            complete,
+        ),
+        (
+            200,
+            "",
+            r#"{"timed_out":true,"_shards":{}}"#,
+            ", partial: []",
+            complete,
+        ),
+        (200, "", r#"{"errors":["x"]}"#, ", partial: /errors", failed),
+    ] {
+        let settings = format!("{partial}}}, merge: raw");
+        assert_eq!(
+            judge(status, header, ["{}", body], &settings),
+            expected,
+            "{header}{body}"
+        );
+    }
+}
+
+#[test]
+fn by_default_a_truncated_list_fails_only_if_it_is_reported_and_matters() {
+    let failed = (502, true);
+    let suspected = (200, true);
+    let complete = (200, false);
+    let topk = "{topk: {at: /r, by: '', n: 2}}";
+    let named = "{topk: {at: /r, by: '', n: 2, total: /all}}";
+    let group = "{group: {at: /r, key: '', by: '', n: 2}}";
+    for (merger, bodies, expected) in [
+        (topk, [r#"{"r":[1]}"#, r#"{"r":[9],"total":60}"#], failed),
+        (
+            topk,
+            [r#"{"r":[1]}"#, r#"{"r":[9,8],"total":60}"#],
+            complete,
+        ),
+        (
+            topk,
+            [r#"{"r":[7,6]}"#, r#"{"r":[5],"next":"/2"}"#],
+            complete,
+        ),
+        (topk, [r#"{"r":[1]}"#, r#"{"r":[8,9]}"#], suspected),
+        (topk, [r#"{"r":[1,2]}"#, r#"{"r":[9],"more":true}"#], failed),
+        (named, [r#"{"r":[1],"all":1}"#, r#"{"r":[9]}"#], suspected),
+        (group, [r#"{"r":[1]}"#, r#"{"r":[9,8]}"#], suspected),
+        (group, [r#"{"r":[1,2]}"#, r#"{"r":[9],"total":60}"#], failed),
+        (
+            "{group: {at: /r, key: ''}}",
+            [r#"{"r":[1]}"#, r#"{"r":[9],"total":60}"#],
+            complete,
+        ),
+        (
+            "{count: {at: /r}}",
+            [r#"{"r":[1]}"#, r#"{"r":[9],"truncated":true}"#],
+            failed,
+        ),
+    ] {
+        let settings = format!("}}, merge: {merger}");
+        assert_eq!(
+            judge(200, "", bodies, &settings),
+            expected,
+            "{merger} {bodies:?}"
+        );
+    }
 }
 
 #[test]

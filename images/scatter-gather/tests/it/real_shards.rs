@@ -213,7 +213,7 @@ fn a_shard_with_partial_responses_is_a_warning() {
         respond(stream, 200, JSON, format!(r#"{{"timed_out":{is_late}}}"#))
     });
     let root = Root::start(&[&format!(
-        "path: /, shards: 2, merge: raw, leaf: {{url: 'http://{}', partial: [/timed_out]}}",
+        "path: /, shards: 2, merge: raw, policy: {{min: 1}}, leaf: {{url: 'http://{}', partial: [/timed_out]}}",
         leaf.address
     )]);
     root.get("/");

@@ -12,7 +12,7 @@
 //! | [`gather`] | the state of one request, which connects these three |
 //! | [`fields`], [`media`], [`query`] | read headers and the query of a URL |
 //! | [`decimal`], [`json`] | numbers and documents that lose no digit |
-//! | [`record`] | the result of one shard |
+//! | [`record`], [`partial`] | the result of one shard, and whether it is complete |
 //! | [`merge`] | the mergers that are built in |
 
 pub mod balance;
@@ -29,5 +29,7 @@ pub mod query;
 
 pub mod decimal;
 pub mod json;
+mod json_text;
 pub mod merge;
+pub mod partial;
 pub mod record;

@@ -20,7 +20,7 @@ use super::nested::{EqualLists, join_results, nest};
 use super::partition::{Members, Partition};
 use super::shape::Shape;
 use super::topk::TopK;
-use super::total::Total;
+use super::total::{More, Total};
 use super::warning::MergeWarning;
 use crate::decimal::{Decimal, average, sum};
 use crate::json::{Pointer, canonical, describe, entries, is_null, members, write_list};
@@ -283,7 +283,7 @@ fn truncated_list(documents: &[Document<'_>], at: &Pointer) -> Option<MergeWarni
     let has_more = |document| Total::Usual.has_more_without_usual_numbers(document, at, 0);
     let &(shard, _) = documents
         .iter()
-        .find(|(_, document)| has_more(document) == Some(true))?;
+        .find(|(_, document)| has_more(document) == Some(More::Reported))?;
     let at = at.clone();
     Some(MergeWarning::TruncatedList { shard, at })
 }

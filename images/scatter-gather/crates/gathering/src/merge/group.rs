@@ -14,7 +14,7 @@ use super::error::MergeError;
 use super::partition::{Members, Partition};
 use super::ranking::{Ranking, SortField};
 use super::shape::Shape;
-use super::total::{Total, apparent_limit};
+use super::total::{More, Total, apparent_limit};
 use super::warning::MergeWarning;
 use crate::decimal::{Decimal, SumError, average, non_finite, sum};
 use crate::json::{Pointer, canonical, describe, unquoted};
@@ -202,24 +202,32 @@ impl Group {
             apparent_limit(lengths)
         };
 
+        let mut suspected = None;
         for (&(shard, document), &sent) in documents.iter().zip(lengths) {
-            let has_more = if self.n.is_some() {
+            let more = if self.n.is_some() {
                 let looks_truncated = Some(sent) == limit && sent < group_count;
                 self.total
                     .has_more(document, &self.at, sent)
-                    .unwrap_or(looks_truncated)
+                    .unwrap_or(More::suspected_if(looks_truncated))
             } else {
                 // Beside a list of all groups, `total` and `count` mostly count rows or money.
                 self.total
                     .has_more_without_usual_numbers(document, &self.at, sent)
-                    .unwrap_or(false)
+                    .unwrap_or(More::No)
             };
-            if has_more {
-                let at = self.at.clone();
-                return Some(MergeWarning::MissingGroups { shard, at, sent });
+            let warning = || MergeWarning::MissingGroups {
+                shard,
+                at: self.at.clone(),
+                sent,
+                more,
+            };
+            match more {
+                More::No => {}
+                More::Suspected => suspected = suspected.or_else(|| Some(warning())),
+                More::Reported => return Some(warning()),
             }
         }
-        None
+        suspected
     }
 
     /// Fails if the entries of a group differ in a value that is copied from the first one.

@@ -12,7 +12,7 @@ use super::documents::{Document, lists, responses};
 use super::error::MergeError;
 use super::ranking::{Candidate, Ranking, SortField};
 use super::shape::Shape;
-use super::total::{Total, apparent_limit};
+use super::total::{More, Total, apparent_limit};
 use super::warning::MergeWarning;
 use crate::json::{Pointer, entries};
 use crate::record::Record;
@@ -120,7 +120,7 @@ impl TopK {
     }
 
     /// Finds a shard that may have left out entries of the result. `end` is the result's last entry, or `None` if the
-    /// result is not full.
+    /// result is not full. A shard that says so itself comes before one that is only suspected.
     fn missing_entries(
         &self,
         documents: &[Document<'_>],
@@ -131,6 +131,7 @@ impl TopK {
         let lengths: Vec<usize> = shard_lists.iter().map(|list| list.length).collect();
         let limit = apparent_limit(&lengths);
 
+        let mut suspected = None;
         for (&(shard, document), shard_list) in documents.iter().zip(shard_lists) {
             let sent = shard_list.length;
             let last = shard_list.last.as_ref();
@@ -149,17 +150,22 @@ impl TopK {
             let is_short = self.page.is_some() && looks_truncated && !reaches_end;
             // A leaf that sorts in another way, such as with `null` first, has chosen other entries than the route.
             let has_other_order = sent == self.needed() && !is_sorted;
-            let has_more = self.total.has_more(document, &self.at, sent);
-            if has_more.unwrap_or(is_short || has_other_order) {
-                return Some(MergeWarning::MissingEntries {
-                    shard,
-                    at: self.at.clone(),
-                    sent,
-                    needed: self.needed(),
-                });
+            let guess = More::suspected_if(is_short || has_other_order);
+            let more = self.total.has_more(document, &self.at, sent).unwrap_or(guess);
+            let warning = || MergeWarning::MissingEntries {
+                shard,
+                at: self.at.clone(),
+                sent,
+                needed: self.needed(),
+                more,
+            };
+            match more {
+                More::No => {}
+                More::Suspected => suspected = suspected.or_else(|| Some(warning())),
+                More::Reported => return Some(warning()),
             }
         }
-        None
+        suspected
     }
 }
 

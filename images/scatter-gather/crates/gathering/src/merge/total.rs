@@ -75,6 +75,17 @@ pub enum Total {
     Unchecked,
 }
 
+/// Whether a leaf has more entries than it has sent.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum More {
+    /// The list is complete.
+    No,
+    /// The list looks truncated, or the total that the route names is missing.
+    Suspected,
+    /// The response says so, with a total, a flag or a link.
+    Reported,
+}
+
 /// A statement of a response about further entries. If a response has several, the later variant counts.
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
 enum Claim {
@@ -98,16 +109,16 @@ impl Total {
         document: &RawValue,
         list_at: &Pointer,
         sent: usize,
-    ) -> Option<bool> {
+    ) -> Option<More> {
         match self {
-            Self::Unchecked => Some(false),
+            Self::Unchecked => Some(More::No),
             Self::At(pointer) => {
                 // Without the promised number, the list cannot be known to be complete.
                 Some(
                     pointer
                         .of(document)
                         .and_then(|total| Claim::of(total, sent))
-                        .is_none_or(Claim::has_more),
+                        .map_or(More::Suspected, Claim::more),
                 )
             }
             Self::Usual => list_at
@@ -115,7 +126,7 @@ impl Total {
                 .filter_map(|pointer| pointer.of(document))
                 .filter_map(|outer| Claim::of_members(outer, sent))
                 .max()
-                .map(Claim::has_more),
+                .map(Claim::more),
         }
     }
 
@@ -125,12 +136,20 @@ impl Total {
         document: &RawValue,
         list_at: &Pointer,
         sent: usize,
-    ) -> Option<bool> {
+    ) -> Option<More> {
         match self {
             // No number is larger than this, so only flags and links count.
             Self::Usual => self.has_more(document, list_at, usize::MAX),
             _ => self.has_more(document, list_at, sent),
         }
+    }
+}
+
+// === impl More ===
+
+impl More {
+    pub(super) fn suspected_if(looks_truncated: bool) -> Self {
+        if looks_truncated { Self::Suspected } else { Self::No }
     }
 }
 
@@ -152,7 +171,7 @@ impl Claim {
         if TOTAL_NAMES.contains(&name) {
             Self::of(value, sent)
         } else if COUNT_NAMES.contains(&name) {
-            Self::of(value, sent).filter(|claim| claim.has_more())
+            Self::of(value, sent).filter(|claim| *claim == Self::More)
         } else if FLAG_NAMES.contains(&name) {
             Self::of_flag(value.get())
         } else if LINK_NAMES.contains(&name) && is_truthy(value) {
@@ -193,8 +212,11 @@ impl Claim {
         }
     }
 
-    fn has_more(self) -> bool {
-        matches!(self, Self::NextPage | Self::More)
+    fn more(self) -> More {
+        match self {
+            Self::NextPage | Self::More => More::Reported,
+            Self::Complete | Self::LastPage => More::No,
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Warnings about a merge that has succeeded, but whose result may be wrong.
 
+use super::total::More;
 use crate::json::Pointer;
 use crate::shard::ShardNumber;
 
@@ -9,7 +10,7 @@ pub enum MergeWarning {
     /// `topk`: a shard may have entries that belong in the result, and has not sent them.
     #[error(
         "shard {shard} sent {sent} entries at {at} and may have others that belong in the \
-         result, so the response is marked as degraded; let each leaf send its best {needed} \
+         result; let each leaf send its best {needed} \
          different entries in the order of the route, or set `total` of `topk` to the JSON \
          pointer of a leaf's total count, or to `unchecked` if leaves send all entries"
     )]
@@ -22,11 +23,13 @@ pub enum MergeWarning {
         sent: usize,
         /// Number of entries that each shard should send.
         needed: usize,
+        /// How that is known.
+        more: More,
     },
     /// `group`: a shard may have groups that it has not sent, so any sum may lack a part.
     #[error(
-        "shard {shard} sent {sent} groups at {at} and may have others, so the response is marked \
-         as degraded; let each leaf send all its groups, without LIMIT, and set `total` of \
+        "shard {shard} sent {sent} groups at {at} and may have others; \
+         let each leaf send all its groups, without LIMIT, and set `total` of \
          `group` to the JSON pointer of a leaf's total count, or to `unchecked`"
     )]
     MissingGroups {
@@ -36,11 +39,13 @@ pub enum MergeWarning {
         at: Pointer,
         /// Number of groups that the shard has sent.
         sent: usize,
+        /// How that is known.
+        more: More,
     },
     /// `count` and `set-union`: a shard reports that its list is truncated.
     #[error(
-        "shard {shard} reports that its list at {at} is truncated, so the response is \
-         marked as degraded; raise the page size of the leaves, or let them aggregate and \
+        "shard {shard} reports that its list at {at} is truncated; \
+         raise the page size of the leaves, or let them aggregate and \
          merge their results with `sum` or `group`"
     )]
     TruncatedList {
@@ -61,6 +66,17 @@ pub enum MergeWarning {
 }
 
 impl MergeWarning {
+    /// Whether a shard says itself that it has left out entries which the result may need.
+    pub fn is_reported(&self) -> bool {
+        match self {
+            Self::MissingEntries { more, .. } | Self::MissingGroups { more, .. } => {
+                *more == More::Reported
+            }
+            Self::TruncatedList { .. } => true,
+            Self::DifferentMember { .. } => false,
+        }
+    }
+
     /// Whether the result may lack data, so that the response must be marked as degraded.
     pub fn degrades(&self) -> bool {
         matches!(
