@@ -13,7 +13,7 @@ use futures_util::stream;
 use gathering::balance::{CallResult, EndpointId};
 use gathering::gather::{Outcome, Repetition};
 use gathering::policy::{Coverage, Status};
-use gathering::record::{Bodies, ClientRequest, Record, check_json, envelope, envelope_bytes};
+use gathering::record::{ClientRequest, Reader, Record, check_json, envelope, envelope_bytes};
 use gathering::shard::ShardNumber;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
@@ -109,7 +109,7 @@ impl NdjsonStream {
             lines,
             memory: Arc::clone(memory),
         };
-        let request = request.to_json();
+        let request = request.to_json(Reader::Container);
         feed.push(format!("{{\"request\":{request},\"shards\":{shards}}}"));
         (feed, body)
     }
@@ -182,7 +182,7 @@ impl Document {
     pub(crate) fn json(request: &ClientRequest, coverage: &Coverage, records: &[Record]) -> Self {
         Self {
             kind: JSON.to_owned(),
-            body: envelope(request, coverage, records, Bodies::Included).into(),
+            body: envelope(request, coverage, records, Reader::Container).into(),
         }
     }
 
@@ -190,7 +190,7 @@ impl Document {
     pub(crate) fn form(request: &ClientRequest, coverage: &Coverage, records: &[Record]) -> Self {
         // The boundary is random, because a leaf that knew it could add parts to the form with its response.
         let boundary = format!("scatter-{:016x}", getrandom::u64().unwrap_or_default());
-        let meta = envelope(request, coverage, records, Bodies::Excluded);
+        let meta = envelope(request, coverage, records, Reader::ContainerWithFiles);
         let mut body = Vec::with_capacity(meta.len() + envelope_bytes(records));
 
         let disposition = "name=\"meta\"";

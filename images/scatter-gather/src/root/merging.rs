@@ -12,7 +12,7 @@ use gathering::latency::micros;
 use gathering::merge::differing;
 use gathering::merge::warning::MergeWarning;
 use gathering::policy::{Coverage, Status};
-use gathering::record::{Bodies, Record, envelope, envelope_bytes};
+use gathering::record::{Reader, Record, envelope, envelope_bytes};
 use parking_lot::Mutex;
 
 use super::builtin_merge::BuiltinMerge;
@@ -80,7 +80,7 @@ impl Root {
         let records = gathered.records;
         let Some(merger) = plan.builtin() else {
             let reservation = reserve(memory, envelope_bytes(&records)).await?;
-            let document = envelope(&plan.request, &summary.coverage, &records, Bodies::Included);
+            let document = envelope(&plan.request, &summary.coverage, &records, Reader::Client);
             let response = typed("application/json", reservation.attach(document.into()));
             return Ok(summary.finish(response, &records));
         };

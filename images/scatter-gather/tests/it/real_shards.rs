@@ -226,3 +226,21 @@ fn a_shard_with_partial_responses_is_a_warning() {
         assert!(finding.to_string().contains(text), "{finding}");
     }
 }
+
+#[test]
+fn only_leaves_and_merge_containers_see_the_headers_of_a_request() {
+    let leaf = Server::streaming(|_, stream| respond(stream, 200, JSON, "[]"));
+    let container = Server::streaming(|request, stream| respond(stream, 200, JSON, &request.body));
+    let leaves = format!("leaf: {{url: 'http://{}'}}", leaf.address);
+    let root = Root::start(&[
+        &format!("path: /raw, {leaves}, merge: raw"),
+        &format!("path: /own, {leaves}, merge: {{url: 'http://{}'}}", container.address),
+    ]);
+    let headers = [("Authorization", "Bearer hunter"), ("Cookie", "id=hunter")];
+    let get = |path| http::call(root.at, "GET", path, &headers, "").unwrap();
+
+    let raw = get("/raw");
+    assert_eq!(raw.json()["request"]["path"], "/raw");
+    assert!(!raw.text().contains("hunter"), "{raw:?}");
+    assert_eq!(get("/own").json()["request"]["headers"]["cookie"], "id=hunter");
+}

@@ -74,13 +74,15 @@ pub struct ClientRequest {
     pub body: Bytes,
 }
 
-/// Whether an [`envelope`] has the bodies of the responses.
+/// Who gets an [`envelope`], which decides what it contains.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Bodies {
-    /// Each successful result has its body.
-    Included,
-    /// The bodies are sent separately.
-    Excluded,
+pub enum Reader {
+    /// The client gets no request headers. They may hold a cookie that scripts must not read, or a gateway's token.
+    Client,
+    /// A merge container that gets everything in one document.
+    Container,
+    /// A merge container that gets the bodies of the responses as separate files.
+    ContainerWithFiles,
 }
 
 /// Why a body does not count as JSON.
@@ -122,7 +124,8 @@ struct RequestJson<'a> {
     method: &'a str,
     path: &'a str,
     query: &'a str,
-    headers: BTreeMap<&'a str, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    headers: Option<BTreeMap<&'a str, String>>,
     #[serde(flatten)]
     body: Option<Content<'a>>,
 }
@@ -166,7 +169,7 @@ impl Record {
     /// Writes the record as a JSON object, with the body of the response.
     pub fn to_json(&self) -> String {
         // Writing texts and numbers as JSON cannot fail.
-        serde_json::to_string(&self.as_json(Bodies::Included)).unwrap_or_default()
+        serde_json::to_string(&self.as_json(Reader::Container)).unwrap_or_default()
     }
 
     /// An upper bound for the length of the body within a JSON document.
@@ -185,8 +188,8 @@ impl Record {
         self.body.iter().map(escaped_bytes).sum()
     }
 
-    fn as_json(&self, bodies: Bodies) -> RecordJson<'_> {
-        let has_body = bodies == Bodies::Included && self.status == Status::Ok;
+    fn as_json(&self, reader: Reader) -> RecordJson<'_> {
+        let has_body = reader != Reader::ContainerWithFiles && self.status == Status::Ok;
         RecordJson {
             shard: self.shard,
             status: self.status,
@@ -252,8 +255,8 @@ fn nesting_depth(json: &[u8]) -> usize {
 // === impl ClientRequest ===
 
 impl ClientRequest {
-    /// Writes the request as a JSON object, for the merge container.
-    pub fn to_json(&self) -> String {
+    /// Writes the request as a JSON object.
+    pub fn to_json(&self, reader: Reader) -> String {
         let mut headers = BTreeMap::new();
         for (name, value) in &self.headers {
             let value = String::from_utf8_lossy(value.as_bytes()).into_owned();
@@ -265,7 +268,7 @@ impl ClientRequest {
             method: self.method.as_str(),
             path: &self.path,
             query: &self.query,
-            headers,
+            headers: (reader != Reader::Client).then_some(headers),
             body: (!self.body.is_empty()).then(|| content(&self.body, is_json)),
         };
         // Writing texts as JSON cannot fail.
@@ -278,19 +281,19 @@ pub fn envelope(
     request: &ClientRequest,
     coverage: &Coverage,
     records: &[Record],
-    bodies: Bodies,
+    reader: Reader,
 ) -> String {
     let head = format!(
         "{{\"v\":1,\"request\":{},\"coverage\":{},\"results\":",
-        request.to_json(),
+        request.to_json(reader),
         coverage.to_json(),
     );
     let mut document = head.into_bytes();
-    if bodies == Bodies::Included {
+    if reader != Reader::ContainerWithFiles {
         document.reserve_exact(envelope_bytes(records));
     }
 
-    let results = records.iter().map(|record| record.as_json(bodies));
+    let results = records.iter().map(|record| record.as_json(reader));
     // Writing texts and numbers to memory cannot fail.
     let _ = serde_json::Serializer::new(&mut document).collect_seq(results);
     document.push(b'}');
