@@ -13,12 +13,15 @@ use reqwest::Url;
 use timestamps::MonotonicUs;
 
 use super::Root;
-use super::error_response::ACCEPT_PARTIAL;
 use super::leaf_request::{Attempt, Plan};
 use crate::client::{CONNECT_TIMEOUT, ConnectLimits, Peer};
 use crate::config::MergeConfig;
 use crate::leaf::{self, Limits, Reply};
 use crate::leaves::short_timeout;
+
+/// Ends the error about a shard that says that its response is incomplete.
+pub(super) const ACCEPT_PARTIAL: &str =
+    "to accept partial results, set the route's `policy` to {min: 1}";
 
 /// Highest number of redirects that are followed for a call.
 const REDIRECTS_MAX: usize = 3;
@@ -81,7 +84,11 @@ impl Caller<'_> {
         let mut reply = loop {
             let reply = self.send_or_look_up(attempt, &uri).await;
             match redirect_target(&reply, &attempt.peer, &uri, &self.plan.method()) {
-                Some(next) if redirects < REDIRECTS_MAX => uri = next,
+                Some(next)
+                    if redirects < REDIRECTS_MAX && self.plan.may_follow(&attempt.peer, &next) =>
+                {
+                    uri = next
+                }
                 _ => break reply,
             }
             redirects += 1;
@@ -182,7 +189,9 @@ impl Caller<'_> {
 
         if self.plan.needs_all_data() {
             reply.outcome = Outcome::Failed;
-            record.error = Some(format!("the leaf marks its response as incomplete with {mark}; {ACCEPT_PARTIAL}"));
+            record.error = Some(format!(
+                "the leaf marks its response as incomplete with {mark}; {ACCEPT_PARTIAL}"
+            ));
         } else {
             reply.outcome = Outcome::Ok { partial: true };
         }

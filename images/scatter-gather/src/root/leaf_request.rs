@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
 use gathering::balance::EndpointId;
+use gathering::fields::has_path_traversal;
 use gathering::gather::{CallId, Outcome, Repetition};
 use gathering::merge::builtin::Builtin;
 use gathering::policy::{Policy, Quorum};
@@ -192,6 +193,19 @@ impl Plan<'_> {
             query::joined([&*leaf_query, &allowed])
         };
         peer.uri(&path, &query)
+    }
+
+    /// Whether a redirect on the leaf's server may be followed. If the client has chosen a part of the path, the
+    /// redirect must stay below the path of the leaf's URL.
+    pub(super) fn may_follow(&self, peer: &Peer, redirect: &Uri) -> bool {
+        let chosen = self.served.route.below(&self.request.path);
+        if chosen.unwrap_or_default().is_empty() {
+            return true;
+        }
+        let path = redirect.path();
+        let rest = path.strip_prefix(peer.target.path.trim_end_matches('/'));
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+            && !has_path_traversal(path)
     }
 
     /// The query of a leaf's own URL, without the parameters that the client's page replaces.

@@ -20,7 +20,10 @@ fn concat_needs_to_be_told_whether_tables_have_a_header() {
         let header = format!("Content-Type: text/tab-separated-values{parameter}\r\n");
         respond(stream, 200, &header, "a\nb\n")
     });
-    let route = format!("shards: 2, leaf: {{url: 'http://{}'}}, merge: concat", leaf.address);
+    let route = format!(
+        "shards: 2, leaf: {{url: 'http://{}'}}, merge: concat",
+        leaf.address
+    );
     let root = Root::start(&[
         &format!("path: /, {route}"),
         &format!("path: /true, {route}, table-header: true"),
@@ -234,7 +237,10 @@ fn only_leaves_and_merge_containers_see_the_headers_of_a_request() {
     let leaves = format!("leaf: {{url: 'http://{}'}}", leaf.address);
     let root = Root::start(&[
         &format!("path: /raw, {leaves}, merge: raw"),
-        &format!("path: /own, {leaves}, merge: {{url: 'http://{}'}}", container.address),
+        &format!(
+            "path: /own, {leaves}, merge: {{url: 'http://{}'}}",
+            container.address
+        ),
     ]);
     let headers = [("Authorization", "Bearer hunter"), ("Cookie", "id=hunter")];
     let get = |path| http::call(root.at, "GET", path, &headers, "").unwrap();
@@ -242,5 +248,36 @@ fn only_leaves_and_merge_containers_see_the_headers_of_a_request() {
     let raw = get("/raw");
     assert_eq!(raw.json()["request"]["path"], "/raw");
     assert!(!raw.text().contains("hunter"), "{raw:?}");
-    assert_eq!(get("/own").json()["request"]["headers"]["cookie"], "id=hunter");
+    assert_eq!(
+        get("/own").json()["request"]["headers"]["cookie"],
+        "id=hunter"
+    );
+}
+
+#[test]
+fn a_client_cannot_leave_the_path_of_a_leaf() {
+    let leaf = Server::streaming(|request, stream| match request.path.split_once("?to=") {
+        Some((_, to)) => respond(stream, 302, &format!("Location: {to}\r\n"), ""),
+        None => respond(stream, 200, JSON, format!("[{:?}]", request.path)),
+    });
+    let root = Root::start(&[&format!(
+        "path: /, merge: concat, leaf: {{url: 'http://{}/public'}}",
+        leaf.address
+    )]);
+    for (path, status) in [
+        ("/a..b/..c", 200),
+        ("/go?to=/public/b", 200),
+        ("/go?to=/secret", 302),
+        ("/go?to=/publications", 302),
+        ("/go?to=/public/..;/secret", 302),
+        ("/../secret", 400),
+        ("/%2E%2e/secret", 400),
+        ("/..%2Fsecret", 400),
+        ("/..%5csecret", 400),
+        ("/..\\secret", 400),
+        ("/..;a/secret", 400),
+        ("/%252e%252e/secret", 400),
+    ] {
+        assert_eq!(root.get(path).status, status, "{path}");
+    }
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use percent_encoding::{percent_decode, percent_decode_str};
+
 use crate::shard::ShardNumber;
 
 /// Highest number of scatter-gather processes that a request may pass through. A longer path is probably a loop.
@@ -81,9 +83,13 @@ pub fn path(
 /// URL.
 #[must_use]
 pub fn has_path_traversal(path: &str) -> bool {
-    let path = path.to_ascii_lowercase();
-    let unescaped = path.replace("%2e", ".").replace("%2f", "/");
-    unescaped.split('/').any(|part| part == "..")
+    // A proxy before the leaf may decode the path as well.
+    let once: Vec<u8> = percent_decode_str(path).collect();
+    let twice: Vec<u8> = percent_decode(&once).collect();
+    // Windows and the URL parsers of JavaScript split at a backslash, and Tomcat ignores the text after a semicolon.
+    twice
+        .split(|byte| b"/\\".contains(byte))
+        .any(|part| part == b".." || part.starts_with(b"..;"))
 }
 
 /// Reads how long a client waits: `Scatter-Timeout-Ms` in milliseconds, and `grpc-timeout` with a unit, such as
