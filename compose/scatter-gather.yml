@@ -24,6 +24,25 @@ x-python: &python
     retries: 30
 
 services:
+  # One URL for each shard is enough. The service `scatter-gather` below shows what a file adds.
+  top-ten:
+    <<: *hardened
+    image: ${SCATTER_GATHER_IMAGE:-scatter-gather:0.1.0}
+    command:
+      - "--merge={topk: {at: /hits, by: /score, n: 10}}"
+      - --timeout=5s
+      - http://shard-0:8000?part=0&of=2
+      - http://shard-1:8000?part=1&of=2
+    ports: ["127.0.0.1::8080"]
+    mem_limit: 32m
+    stop_grace_period: 30s
+    healthcheck:
+      test: ["CMD", "/scatter-gather", "healthcheck"]
+      interval: 5s
+      timeout: 5s
+      retries: 30
+    depends_on: [leaf-0, leaf-1, leaf-2, leaf-3]
+
   pod:
     extends: {file: sidecars/pod.yml, service: pod}
     # Each port is published on a free host port, on 127.0.0.1.

@@ -7,7 +7,6 @@ mod status;
 mod work;
 
 use std::io::Write;
-use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +54,7 @@ pub fn main() -> ExitCode {
 
 fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
     match &loaded.subcommand {
-        Subcommand::Run | Subcommand::Own(OwnCommand::Run) => run(&loaded),
+        Subcommand::Run | Subcommand::Own(OwnCommand::Run { .. }) => run(&loaded),
         Subcommand::Check(_) => check(&loaded),
         Subcommand::Own(OwnCommand::Advise(args)) => advise::run(args),
         Subcommand::Own(OwnCommand::Docs(args)) => docs::run(args, |text| {
@@ -70,13 +69,17 @@ fn dispatch(loaded: Loaded<Args>) -> Result<ExitCode> {
     }
 }
 
-/// Checks the routes, and the files that they and the flags name.
+/// Checks the routes, and the files that they and the flags name. For URL arguments, prints the equivalent file.
 fn check(loaded: &Loaded<Args>) -> Result<ExitCode> {
-    let config = Config::load(loaded.shared.config.as_deref())?;
+    let config = Config::load(loaded)?;
     Certificate::load(loaded)?;
     let summary = summary(&config.routes)?;
 
     let mut out = std::io::stdout().lock();
+    if let Some(text) = config::equivalent_file(loaded)? {
+        write!(out, "{text}")?;
+        return Ok(ExitCode::SUCCESS);
+    }
     for warning in &config.warnings {
         writeln!(out, "warning: {warning}")?;
     }
@@ -103,7 +106,7 @@ fn summary(routes: &[Route]) -> Result<String, ConfigError> {
 /// Handles requests until shutdown is requested.
 fn run(loaded: &Loaded<Args>) -> Result<ExitCode> {
     let args = &loaded.args;
-    let config = Config::load(loaded.shared.config.as_deref())?;
+    let config = Config::load(loaded)?;
     let certificate = Certificate::load(loaded)?;
 
     let handle = Builder::new(IMAGE, &loaded.shared)?
@@ -197,14 +200,14 @@ fn log_warnings(warnings: &[String]) {
 fn reload(
     root: &Root,
     certificate: Option<&Certificate>,
-    config: Option<&Path>,
+    loaded: &Loaded<Args>,
 ) -> Result<Reloaded> {
     // The certificate comes first, so that a mistake in the routes cannot make it expire.
     if let Some(certificate) = certificate {
         certificate.reload()?;
     }
 
-    let config = Config::load(config)?;
+    let config = Config::load(loaded)?;
     log_warnings(&config.warnings);
     let count = config.routes.len();
     root.serve(config.routes)?;
@@ -219,8 +222,7 @@ fn add_reload(handle: &Handle, root: &Arc<Root>, certificate: Option<Arc<Certifi
     let root = Arc::clone(root);
     handle.on_reload(ReloadOn::default(), config::load, move |loaded, _| {
         let _entered = runtime.enter();
-        let config = loaded.shared.config.as_deref();
-        let result = reload(&root, certificate.as_deref(), config);
+        let result = reload(&root, certificate.as_deref(), &loaded);
         std::future::ready(result)
     });
 }

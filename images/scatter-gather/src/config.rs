@@ -1,6 +1,8 @@
-//! Reads the configuration: the flags, and the file with the routes.
+//! Reads the configuration: the flags, and the routes from a file or from URLs as arguments.
 
 mod args;
+#[cfg(test)]
+mod defaults;
 #[cfg(test)]
 mod generated;
 mod header_files;
@@ -9,6 +11,7 @@ pub(crate) mod leaves_file;
 mod merge;
 mod outline;
 mod route;
+mod short_form;
 mod subcommands;
 #[cfg(test)]
 mod tests;
@@ -16,7 +19,7 @@ mod url;
 
 use std::path::Path;
 
-use clap::Command;
+use clap::{Arg, ArgAction, Command};
 use management::settings::values::Deferred;
 use management::settings::yaml::{Node, read_file};
 use management::settings::{Field, ProcessEnvironment, key_names, yaml_settings_beside};
@@ -31,6 +34,7 @@ pub(crate) use args::Args;
 pub(crate) use leaf::Leaf;
 pub(crate) use merge::{Format, MergeConfig};
 pub(crate) use route::{ANY_ORIGIN, Route};
+pub(crate) use short_form::equivalent_file;
 pub(crate) use subcommands::{AdviseArgs, OwnCommand};
 pub(crate) use url::{Protocol, Target};
 
@@ -44,20 +48,36 @@ struct FileKeys {
 
 /// All commands and flags.
 pub(crate) fn command() -> Command {
+    let urls = Arg::new("urls")
+        .value_name("URL")
+        .action(ArgAction::Append)
+        .help("Shards for which to print the equivalent configuration file");
     management::command::<Args>(&IMAGE)
+        .subcommand_precedence_over_arg(true)
+        // `mut_subcommand` would move `check` to the end of the list.
+        .mut_subcommands(|subcommand| match subcommand.get_name() {
+            "check" => subcommand.arg(urls.clone()),
+            _ => subcommand,
+        })
 }
 
 /// Reads the flags, the environment variables and the flags in the configuration file.
 pub(crate) fn load() -> Result<Invocation<Args>, LoadError> {
-    UsualFile("/etc/scatter-gather/routes.yml").load(command, needs_file, |command| {
-        let argv = std::env::args_os();
-        management::load(&IMAGE, command, argv, &ProcessEnvironment, read_settings)
-    })
+    let mut invocation =
+        UsualFile("/etc/scatter-gather/routes.yml").load(command, needs_file, |command| {
+            let argv = std::env::args_os();
+            management::load(&IMAGE, command, argv, &ProcessEnvironment, read_settings)
+        })?;
+    if let Invocation::Program(loaded) = &mut invocation {
+        short_form::complete(loaded);
+    }
+    Ok(invocation)
 }
 
+/// A call with URLs looks for the file too, so that a mounted file is refused instead of ignored.
 fn needs_file(loaded: &Loaded<Args>) -> bool {
     match &loaded.subcommand {
-        Subcommand::Run | Subcommand::Check(_) | Subcommand::Own(OwnCommand::Run) => true,
+        Subcommand::Run | Subcommand::Check(_) | Subcommand::Own(OwnCommand::Run { .. }) => true,
         Subcommand::Own(OwnCommand::Advise(_) | OwnCommand::Docs(_)) => false,
     }
 }
@@ -70,19 +90,22 @@ fn read_settings(path: &Path) -> Result<FileSettings, ConfigError> {
 #[derive(Debug, Default)]
 pub(crate) struct Config {
     pub(crate) routes: Vec<Route>,
-    /// Warnings about settings that are valid but have no effect, or two possible meanings. Each warning names the
+    /// Warnings about settings that are valid but have no effect. Each warning names the
     /// file and the line.
     pub(crate) warnings: Vec<String>,
 }
 
 impl Config {
-    /// Reads the routes from the configuration file.
+    /// Reads the routes from the URLs of a call, or from its configuration file.
     ///
     /// # Errors
-    /// There is no configuration file, or a route in it is invalid. The error names the line.
-    pub(crate) fn load(path: Option<&Path>) -> Result<Self, ConfigError> {
-        let Some(path) = path else {
-            let message = "no routes are configured; pass a file with routes as --config FILE, or mount it at /etc/scatter-gather/routes.yml";
+    /// The call has both or neither, or a route is invalid. The error names the line or the flag.
+    pub(crate) fn load(loaded: &Loaded<Args>) -> Result<Self, ConfigError> {
+        if let Some(text) = equivalent_file(loaded)? {
+            return read(Path::new(short_form::ARGUMENTS), &text);
+        }
+        let Some(path) = &loaded.shared.config else {
+            let message = "no routes are configured; name the URLs of the shards as arguments, pass a file with routes as --config FILE, or mount it at /etc/scatter-gather/routes.yml";
             return Err(ConfigError::message(Location::Start, message));
         };
         read(path, &read_file(path)?)

@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
+use management::duration;
 use management::settings::listen_address;
 
 use crate::trace::traces_url;
@@ -10,7 +12,24 @@ use crate::trace::traces_url;
 /// The flags of this image. The flags that all images have are defined in `management`.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Args {
-    /// Address to listen on for client requests. :PORT serves both IPv4 and IPv6
+    /// One URL for each shard, in place of a file. Each request goes to all of them
+    #[arg(value_name = "URL")]
+    pub(crate) urls: Vec<String>,
+    /// Merger for URL arguments: concat, object, first, raw, or settings such as '{topk: {by: /score, n: 10}}'
+    #[arg(long, value_name = "MERGER", default_value = "concat")]
+    pub(crate) merge: String,
+    /// Whether the CSV or TSV of URL arguments begins with a header row
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) table_header: Option<bool>,
+    /// Deadline for each request to URL arguments
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration::parse)]
+    pub(crate) timeout: Duration,
+    /// Replaces the default of --listen for URL arguments. The image cannot set --listen itself, because a variable
+    /// would override that key of a user's file.
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8080", value_parser = listen_address::parse, hide = true)]
+    pub(crate) listen_without_file: SocketAddr,
+    /// Address to listen on for client requests. :PORT serves both IPv4 and IPv6. With URL arguments and outside the
+    /// image, the default is 127.0.0.1:8080
     #[arg(long, value_name = "ADDR", default_value = "[::]:8080", value_parser = listen_address::parse)]
     pub(crate) listen: SocketAddr,
     /// PEM certificate for serving clients over TLS. Plaintext requests are then rejected

@@ -113,8 +113,8 @@ struct PointerKeys {
 
 #[derive(Deserialize, JsonSchema)]
 struct TopKKeys {
-    /// JSON pointer to the list in a leaf response, such as `/hits`.
-    at: JsonPointer,
+    /// JSON pointer to the list in a leaf response, such as `/hits`. Without it, the response is the list.
+    at: Option<JsonPointer>,
     /// JSON pointer to the sort value within an entry, such as `/score`, or a list of sort fields.
     by: By,
     /// Number of entries to return.
@@ -314,7 +314,7 @@ fn topk(keys: TopKKeys, options: &Field<'_>) -> Result<TopK, ConfigError> {
     mark_texts(&mut [&mut by], keys.text, options)?;
 
     Ok(TopK {
-        at: keys.at.0,
+        at: keys.at.map(|at| at.0).unwrap_or_default(),
         by,
         n: keys.n.0,
         offset: keys.offset.0,

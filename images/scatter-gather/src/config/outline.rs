@@ -5,19 +5,19 @@ use management::help::{Example, Outline};
 pub(super) const HELP: Outline = Outline {
     examples: &[
         Example {
+            purpose: "Send each request to two servers, and join their lists",
+            arguments: "http://127.0.0.1:8000 http://127.0.0.1:8001",
+        },
+        Example {
             purpose: "Serve the routes of a file",
             arguments: "--config routes.yml",
         },
-        Example {
-            purpose: "Estimate how latency grows with the number of leaves",
-            arguments: "advise --leaf-p50 5ms --leaf-p99 40ms",
-        },
     ],
     common_flags: &[
+        "merge",
+        "table-header",
+        "timeout",
         "listen",
-        "tls-cert",
-        "tls-key",
-        "in-flight-max",
         "config",
         "log",
     ],

@@ -233,7 +233,7 @@ impl Route {
             let MergeConfig::Builtin(Builtin::Concat(header)) = &mut merge else {
                 return Err(field
                     .at("table-header")
-                    .error("only `merge: concat` joins tables; remove this key"));
+                    .error("only `merge: concat` joins tables; remove this setting"));
             };
             *header = if has_header {
                 TableHeader::Present

@@ -10,7 +10,11 @@ use super::Args;
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum OwnCommand {
     /// Serve requests until stopped. This is the default command
-    Run,
+    Run {
+        /// One URL for each shard, in place of a file
+        #[arg(value_name = "URL")]
+        urls: Vec<String>,
+    },
 
     /// Estimate request latency for a fan-out to between 1 and 256 leaves
     #[command(defer(|advise| help::show_only(advise, &[])))]

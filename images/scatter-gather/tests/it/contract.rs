@@ -149,7 +149,7 @@ fn roots_can_be_nested_and_loops_are_refused() {
         below.at
     )]);
     let response = above.get("/");
-    assert_eq!(response.text(), r#"{"part":["0/2","1/2"]}"#);
+    assert_eq!(response.text(), r#"{"part":["0/2","1/2","0/2","1/2"]}"#);
     let coverage = response.header("scatter-coverage").unwrap();
     assert!(coverage.starts_with("total=2, ok=2"), "{coverage}");
     // A root that calls itself.

@@ -58,10 +58,14 @@ impl Root {
             probe,
             admin,
         };
+        Self::wait_until_ready(probe);
+        root
+    }
+
+    pub(crate) fn wait_until_ready(probe: SocketAddr) {
         wait::until("it is ready", || {
             http::get(probe, "/readyz").is_ok_and(|response| response.status == 200)
         });
-        root
     }
 
     pub(crate) fn get(&self, path: &str) -> Response {

@@ -29,6 +29,7 @@ mod real_shards;
 mod responses;
 mod rollout;
 mod shape;
+mod short_form;
 mod sql;
 mod status;
 mod tls;

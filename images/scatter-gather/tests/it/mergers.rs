@@ -83,15 +83,15 @@ fn assert_error(response: &Response, status: u16, expected: &str) {
 }
 
 #[test]
-fn object_joins_equal_lists_only_with_split() {
+fn object_joins_equal_lists_by_default() {
     let leaf = Server::streaming(|_, stream| respond(stream, 200, JSON, r#"{"ok":[true,true]}"#));
-    for (settings, expected) in [("merge: object, split: ''", 4), ("merge: object", 2)] {
+    for settings in ["merge: object, split: ''", "merge: object"] {
         let response = post(
             &root(&leaf, 2, "", settings),
             "application/json",
             "[1,2,3,4]",
         );
-        assert_eq!(response.json(), json!({"ok": vec![true; expected]}));
+        assert_eq!(response.json(), json!({"ok": vec![true; 4]}));
     }
 }
 
@@ -247,7 +247,7 @@ fn concat_joins_lines_of_json() {
 
 #[test]
 fn concat_keeps_the_header_of_csv_once() {
-    let csv = "text/csv";
+    let csv = "text/csv; header=present";
     let response = concat(&[
         (csv, b"k,n\r\na,1\r\n"),
         (csv, b"k,n"),

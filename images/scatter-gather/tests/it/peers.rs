@@ -63,7 +63,7 @@ connection.request('GET', '/http2')
 print(connection.getresponse().read().decode())
 ";
 
-fn start_nginx(dir: &Path, servers: &str) -> Child {
+pub(crate) fn start_nginx(dir: &Path, servers: &str) -> Child {
     let text = NGINX
         .replace("SERVERS", servers)
         .replace("DIRECTORY", dir.to_str().unwrap());

@@ -51,7 +51,7 @@ fn each_policy_judges_each_behaviour_of_a_leaf() {
     // The status with `all`, the state of the odd shard, and how many are ok.
     for (behaviour, all, state, ok) in [
         ("well", 200, "ok=4", 4),
-        ("partial", 200, "partial=1", 4),
+        ("partial", 502, "partial=1", 4),
         ("slow", 504, "timeout=1", 3),
         ("failing", 502, "failed=1", 3),
         ("closing", 502, "failed=1", 3),
@@ -83,7 +83,7 @@ fn each_policy_judges_each_behaviour_of_a_leaf() {
             ("/all", all),
             ("/half", 200),
             ("/any", 200),
-            ("/two", all),
+            ("/two", if ok == 4 { 200 } else { all }),
             ("/first", 200),
         ] {
             let response = match behaviour {

@@ -79,7 +79,7 @@ fn compressed_responses_are_read() {
         let headers = "Content-Type: text/csv\r\nContent-Encoding: gzip\r\n";
         respond(stream, 200, headers, gzip.finish()?)
     });
-    let root = root(&leaf, 2, "merge: concat");
+    let root = root(&leaf, 2, "merge: concat, table-header: false");
     let response = root.get("/");
     assert_eq!(response.text(), "a,0\na,1\n");
     assert_eq!(response.header("content-encoding"), None);
@@ -142,7 +142,7 @@ fn leaves_report_in_their_response_that_something_is_missing() {
     ]);
     let address = leaf.address;
     let root = Root::start(&[&format!(
-        "path: /, shards: 2, merge: {{set-union: {{at: /hits}}}}, \
+        "path: /, shards: 2, policy: {{min: 1}}, merge: {{set-union: {{at: /hits}}}}, \
          leaf: {{url: 'http://{address}/?s={{shard}}', partial: [/timed_out, /_shards/failed]}}"
     )]);
     let response = root.get("/");
@@ -155,14 +155,14 @@ fn leaves_report_in_their_response_that_something_is_missing() {
 #[test]
 fn one_response_has_hits_their_number_and_facets() {
     let leaf = json_leaf(&[
-        r#"{"took": 3, "total": 40, "hits": [{"id": 1, "score": 2}], "facets": {"red": 2}}"#,
-        r#"{"took": 5, "total": 2, "hits": [{"id": 2, "score": 9}], "facets": {"red": 1, "blue": 1}}"#,
+        r#"{"took": 3, "total": 40, "hits": [{"id": 1, "score": 2}, {"id": 3, "score": 1}], "facets": {"red": 2}}"#,
+        r#"{"took": 5, "total": 1, "hits": [{"id": 2, "score": 9}], "facets": {"red": 1, "blue": 1}}"#,
     ]);
     let merge = "merge: [{topk: {at: /hits, by: /score, n: 2}}, {sum: {at: /total}}, {histogram: {at: /facets}}]";
     let response = root(&leaf, 2, merge).get("/");
     assert_eq!(
         response.text(),
-        r#"{"facets":{"blue":1,"red":3},"hits":[{"id": 2, "score": 9},{"id": 1, "score": 2}],"total":42}"#
+        r#"{"facets":{"blue":1,"red":3},"hits":[{"id": 2, "score": 9},{"id": 1, "score": 2}],"total":41}"#
     );
 }
 

@@ -18,14 +18,13 @@ const HEALTHY_WITHIN: Duration = Duration::from_secs(90);
 /// Pause between two checks. Each check starts a process, and many containers are checked at once.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Files that the commands mount, by their names in the READMEs. The recipes have most of them.
-const FILES: [(&str, &str); 7] = [
+const FILES: [(&str, &str); 6] = [
     ("elector", "tests/e2e/elector"),
     ("log-sidecar", "compose/log-saver"),
     ("mapping.yml", "compose/metrics/mapping.yml"),
     ("proxy", "compose/sharded-cache"),
     ("queue", "compose/workqueue"),
     ("rules.yml", "compose/metrics/rules.yml"),
-    ("search", "compose/scatter-gather"),
 ];
 
 /// A container, which is removed when the value is dropped.

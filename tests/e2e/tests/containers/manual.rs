@@ -206,7 +206,7 @@ fn scatter_gather_readme() -> Result<()> {
     let reader = after("images/scatter-gather/README.md")?;
     reader.run("docker compose up -d")?;
     reader.wait_for(
-        &get_in_app("search:8080/search"),
+        &get_in_app("search:8080/search.json"),
         r#"{"hits":[{"score":5},{"score":5}]}"#,
     )
 }

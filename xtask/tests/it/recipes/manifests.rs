@@ -149,6 +149,8 @@ fn compose_and_kubernetes_run_the_same_containers() {
             .filter(|(name, _)| name != "pod")
             // In Kubernetes, certificates come from Secrets.
             .filter(|(name, _)| name != "certificates")
+            // A list of URLs cannot follow the pods of a StatefulSet.
+            .filter(|(name, _)| name != "top-ten")
             .collect();
         let deployed: BTreeSet<_> = pods(&recipe)
             .iter()

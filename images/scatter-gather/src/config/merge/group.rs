@@ -14,8 +14,8 @@ use super::{JsonPointer, N_MAX, TotalPointer, pointers};
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct GroupKeys {
-    /// JSON pointer to the list of rows in a leaf response, such as `/rows`.
-    at: JsonPointer,
+    /// JSON pointer to the list of rows in a leaf response, such as `/rows`. Without it, the response is the list.
+    at: Option<JsonPointer>,
     /// Columns to group by, as JSON pointers within a row, such as `/name`. `[]` puts all rows into one group.
     key: OneOrList<JsonPointer>,
     /// Columns to sum, such as `[/revenue]`.
@@ -100,7 +100,7 @@ impl GroupKeys {
         mark_texts(&mut [&mut by, &mut extremes], self.text, options)?;
 
         Ok(Group {
-            at: self.at.0,
+            at: self.at.map(|at| at.0).unwrap_or_default(),
             keys,
             sums,
             extremes,

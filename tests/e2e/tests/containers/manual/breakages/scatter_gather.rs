@@ -1,4 +1,4 @@
-//! The README's route between urllib and two of Python's file servers. The reference is a sort of all scores.
+//! The README's Compose example between urllib and two of Python's file servers. The reference is a sort of all scores.
 
 use anyhow::{Result, ensure};
 use serde_json::json;
@@ -8,6 +8,12 @@ use super::journal::Journal;
 
 const SEARCH: &str = "demo-search-1 /scatter-gather";
 const ROUTES: &str = "search/routes.yml";
+const ROUTE: &str = r#"routes:
+- path: /search.json
+  shards: 2
+  leaf: {url: "http://leaf-{shard}:8000/search.json"}
+  merge: {topk: {at: /hits, by: /score, n: 10}}
+"#;
 const USUAL_HITS: usize = 200;
 
 /// Distinct scores in no order.
@@ -37,7 +43,18 @@ fn prepare(it: &Deployment) -> Result<()> {
         )?;
         it.client(&format!("leaf-{shard}"), &format!("leaf.py {shard}"))?;
     }
-    it.client("app", "visitor.py http://search:8080/search")
+    it.client("app", "visitor.py http://search:8080/search.json")
+}
+
+/// Like [`prepare`], with a route in a file instead of the README's arguments.
+fn prepare_with_file(it: &Deployment) -> Result<()> {
+    prepare(it)?;
+    it.edit(
+        "compose.yml",
+        "    command: [--merge",
+        "    volumes: ['./search:/etc/scatter-gather:ro']\n    # [--merge",
+    )?;
+    it.reader.save(ROUTES, ROUTE)
 }
 
 /// Returns the journal from the end of the start.
@@ -98,7 +115,7 @@ fn deploy() -> Result<()> {
     cell(
         "no request fails; each gets the old or the new route",
         |it| {
-            prepare(it)?;
+            prepare_with_file(it)?;
             let journal = start(it)?;
             it.edit(ROUTES, "n: 10", "n: 5")?;
             it.run(&format!("docker exec {SEARCH} ctl reload"))?;
@@ -115,8 +132,8 @@ fn deploy_of_other_columns() -> Result<()> {
     cell(
         "requests fail while the shards' columns differ, with `trouble`",
         |it| {
-            prepare(it)?;
-            it.edit(ROUTES, "search.json", "sales.csv")?;
+            prepare_with_file(it)?;
+            it.edit(ROUTES, "8000/search.json", "8000/sales.csv")?;
             it.edit(
                 ROUTES,
                 "{topk: {at: /hits, by: /score, n: 10}}",
@@ -209,7 +226,7 @@ fn new_secret() -> Result<()> {
     cell(
         "requests fail until the file follows, with `trouble` and status 401",
         |it| {
-            prepare(it)?;
+            prepare_with_file(it)?;
             it.edit(
                 ROUTES,
                 "search.json\"",
