@@ -9,9 +9,8 @@ use axum::body::Bytes;
 use axum::http::{StatusCode, header};
 use gathering::decimal::Decimal;
 use gathering::json::{object, without_bom};
-use gathering::record::ClientRequest;
+use gathering::record::{ClientRequest, check_json};
 use gathering::{media, query};
-use serde_json::value::RawValue;
 
 use super::ServedRoute;
 use super::error_response::{ErrorCode, ErrorResponse};
@@ -127,10 +126,7 @@ fn part_name(line: &[u8]) -> Option<String> {
 /// `"size": "XL"`, cannot choose a page.
 fn numeric_members(body: &Bytes) -> Vec<String> {
     let body = without_bom(body);
-    let mut members = serde_json::from_slice::<&RawValue>(&body)
-        .ok()
-        .and_then(object)
-        .unwrap_or_default();
-    members.retain(|_, value| Decimal::of_quoted(value).is_some());
+    let mut members = check_json(&body).ok().and_then(object).unwrap_or_default();
+    members.retain(|_, value| Decimal::of_quoted(*value).is_some());
     members.into_keys().map(String::from).collect()
 }

@@ -3,10 +3,11 @@
 //! JSON sets no limit to a number, but most libraries read it into 64 bits, which makes
 //! 12345678901234567890123 another number. Here a number stays the text that a leaf has written.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::iter;
 
-use serde_json::value::RawValue;
+use crate::json_text::Json;
 
 /// Maximum number of digits before the point in a number that is added up. Parsers that use 64-bit floating point read
 /// longer numbers as infinity.
@@ -58,13 +59,13 @@ pub enum SumError {
 
 impl<'v> Decimal<'v> {
     /// Reads a JSON value as a number. `None` for other values.
-    pub fn of(value: &'v RawValue) -> Option<Self> {
+    pub fn of(value: Json<'v>) -> Option<Self> {
         Self::parse(value.get())
     }
 
     /// Reads a JSON value as a number, with or without quotes. Database drivers put decimals and large whole numbers in
     /// quotes.
-    pub fn of_quoted(value: &'v RawValue) -> Option<Self> {
+    pub fn of_quoted(value: Json<'v>) -> Option<Self> {
         match value.get().strip_prefix('"') {
             Some(rest) => Self::of_text(rest.strip_suffix('"')?),
             None => Self::of(value),
@@ -74,59 +75,44 @@ impl<'v> Decimal<'v> {
     /// Parses the content of a string as a number. Also accepts spellings that JSON does not allow: `+1`, `01` and
     /// `.5`.
     pub fn of_text(text: &'v str) -> Option<Self> {
-        let text = text.strip_prefix('+').unwrap_or(text);
-        let digits = text.strip_prefix('-').unwrap_or(text);
-        let (mantissa, exponent) = digits.split_once(['e', 'E']).unwrap_or((digits, "0"));
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let exponent = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
-        let is_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
-        let is_number = [whole, fraction, exponent].into_iter().all(is_digits)
-            && !(whole.is_empty() && fraction.is_empty())
-            && !exponent.is_empty();
-        is_number.then(|| Self::read(text, digits))
+        Self::parse(text.trim_prefix('+'))
     }
 
-    /// Reads a value of JSON.
     fn parse(text: &'v str) -> Option<Self> {
-        let digits = text.strip_prefix('-').unwrap_or(text);
-        let is_number = digits.starts_with(|c: char| c.is_ascii_digit());
-        is_number.then(|| Self::read(text, digits))
-    }
+        let (whole, rest) = split_digits(text.trim_prefix('-'));
+        let (fraction, rest) = rest.strip_prefix('.').map_or(("", rest), split_digits);
+        if whole.is_empty() && fraction.is_empty() {
+            return None;
+        }
+        let exponent = match rest {
+            "" => 0,
+            _ => parse_exponent(rest.strip_prefix(['e', 'E'])?)?,
+        };
 
-    /// Reads a number that was checked, from its text. `digits` is that text without the sign.
-    fn read(text: &'v str, digits: &'v str) -> Self {
-        let (mantissa, exponent) = digits.split_once(['e', 'E']).unwrap_or((digits, "0"));
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
         let zeros = whole
             .bytes()
             .chain(fraction.bytes())
             .take_while(|digit| *digit == b'0')
             .count();
         if zeros == whole.len() + fraction.len() {
-            return Self {
+            return Some(Self {
                 text,
                 sign: 0,
                 whole,
                 fraction,
                 exponent: 0,
                 highest: 0,
-            };
+            });
         }
 
-        let too_long = match exponent.starts_with('-') {
-            true => -EXPONENT_MAX,
-            false => EXPONENT_MAX,
-        };
-        let exponent: i64 = exponent.parse().unwrap_or(too_long);
-        let exponent = exponent.clamp(-EXPONENT_MAX, EXPONENT_MAX);
-        Self {
+        Some(Self {
             text,
             sign: if text.starts_with('-') { -1 } else { 1 },
             whole,
             fraction,
             exponent,
             highest: exponent + whole.len() as i64 - zeros as i64,
-        }
+        })
     }
 
     /// The number as it was written.
@@ -140,15 +126,20 @@ impl<'v> Decimal<'v> {
     }
 
     /// The text that all spellings of this number have in common.
-    pub fn canonical(&self) -> String {
+    pub fn canonical(&self) -> Cow<'v, str> {
         if self.is_zero() {
-            return "0".to_owned();
+            return "0".into();
         }
-        let all: String = [self.whole, self.fraction].concat();
-        let digits = all.trim_start_matches('0').trim_end_matches('0');
-        let zeros = all.len() - all.trim_end_matches('0').len();
-        let sign = if self.sign < 0 { "-" } else { "" };
-        format!("{sign}{digits}e{}", self.lowest() + zeros as i64)
+        // Most keys are whole numbers in their shortest form.
+        let is_short = self.highest <= PLAIN_DIGITS_MAX as i64;
+        if is_short && self.text.trim_prefix('-') == self.whole && !self.whole.starts_with('0') {
+            return self.text.into();
+        }
+        let zeros = self.digits().rev().take_while(|digit| *digit == 0).count();
+        let digits = self
+            .digits()
+            .take(self.whole.len() + self.fraction.len() - zeros);
+        written(self.sign < 0, digits, self.lowest() + zeros as i64).into()
     }
 
     /// Whether sums with this number are exact and short enough for other programs to read.
@@ -216,6 +207,20 @@ impl PartialEq for Decimal<'_> {
 }
 
 impl Eq for Decimal<'_> {}
+
+/// The digits at the beginning of a text, and the rest.
+fn split_digits(text: &str) -> (&str, &str) {
+    text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
+}
+
+fn parse_exponent(text: &str) -> Option<i64> {
+    let (digits, rest) = split_digits(text.strip_prefix(['+', '-']).unwrap_or(text));
+    if digits.is_empty() || !rest.is_empty() {
+        return None;
+    }
+    let size = digits.parse().unwrap_or(EXPONENT_MAX).min(EXPONENT_MAX);
+    Some(if text.starts_with('-') { -size } else { size })
+}
 
 /// The value of a text such as `NaN`, `+Inf` or `-Infinity`, as Prometheus and PostgreSQL send them.
 pub(crate) fn non_finite(text: &str) -> Option<f64> {

@@ -2,6 +2,7 @@
 //! a digit, and no document is copied into memory as a tree.
 
 mod parts;
+mod punctuation;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,10 +10,11 @@ use std::fmt;
 
 use bytes::Bytes;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
-pub(crate) use self::parts::{entries, member, members, raw_members, unquoted};
+pub(crate) use self::parts::{entries, has_escape, member, members, raw_members, unquoted};
+pub(crate) use self::punctuation::nesting_depth;
 use crate::decimal::Decimal;
+pub use crate::json_text::Json;
 
 /// The byte-order mark that some programs write before a text in UTF-8.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -22,7 +24,7 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 pub struct Pointer(String);
 
 /// The members of an object, by their names.
-pub type Object<'v> = BTreeMap<Cow<'v, str>, &'v RawValue>;
+pub type Object<'v> = BTreeMap<Cow<'v, str>, Json<'v>>;
 
 // === impl Pointer ===
 
@@ -54,6 +56,12 @@ impl Pointer {
         Self(format!("{}/{part}", self.0))
     }
 
+    /// The way to this place from the top-level member or entry that contains it.
+    pub(crate) fn without_first_part(&self) -> Self {
+        let second = self.0.match_indices('/').nth(1);
+        Self(second.map_or_default(|(begin, _)| self.0[begin..].to_owned()))
+    }
+
     /// The places of all values around this one, from the nearest to the top level.
     pub(crate) fn ancestors(&self) -> impl Iterator<Item = Self> + '_ {
         self.0
@@ -62,7 +70,7 @@ impl Pointer {
     }
 
     /// The value at this pointer within `value`.
-    pub fn of<'v>(&self, value: &'v RawValue) -> Option<&'v RawValue> {
+    pub fn of<'v>(&self, value: Json<'v>) -> Option<Json<'v>> {
         self.parts()
             .try_fold(value, |value, part| match value.get().as_bytes().first() {
                 Some(b'{') => member(value, &part),
@@ -71,27 +79,26 @@ impl Pointer {
     }
 
     /// Splits a document into the text before the value at this pointer, the value, and the text after it.
-    pub fn cut<'v>(&self, document: &'v RawValue) -> Option<(&'v str, &'v RawValue, &'v str)> {
+    pub fn cut<'v>(&self, document: Json<'v>) -> Option<(&'v str, Json<'v>, &'v str)> {
         let value = self.of(document)?;
         let text = document.get();
-        // The value is a part of the document's text, and so is its address.
-        let begin = value.get().as_ptr().addr() - text.as_ptr().addr();
+        let begin = value.offset_in(document);
         let end = begin + value.get().len();
         Some((text.get(..begin)?, value, text.get(end..)?))
     }
 
     /// The document with `value` at this place. Objects that are missing on the way there are added, and all other
     /// text stays as it is. `None` if the place is missing and cannot be a member of an object.
-    pub(crate) fn set(&self, document: &RawValue, value: &str) -> Option<Box<RawValue>> {
+    pub(crate) fn set(&self, document: Json<'_>, value: &str) -> Option<String> {
         if let Some((before, _, after)) = self.cut(document) {
-            return RawValue::from_string([before, value, after].concat()).ok();
+            return Some([before, value, after].concat());
         }
 
         let parent = self.ancestors().next()?;
         let opening = parent
             .of(document)
-            .filter(|siblings| !is_null(siblings))
-            .map_or("{}", RawValue::get)
+            .filter(|siblings| !is_null(*siblings))
+            .map_or("{}", Json::get)
             .strip_suffix('}')?;
         let comma = if opening.trim_end() == "{" { "" } else { "," };
         let name = Value::from(self.name()?);
@@ -121,27 +128,29 @@ impl fmt::Display for Pointer {
 }
 
 /// The members of a value that is an object.
-pub fn object(value: &RawValue) -> Option<Object<'_>> {
-    serde_json::from_str(value.get()).ok()
+pub fn object(value: Json<'_>) -> Option<Object<'_>> {
+    if !value.get().starts_with('{') {
+        return None;
+    }
+    raw_members(value)
+        .map(|(name, member)| Some((unquoted(name)?, member)))
+        .collect()
 }
 
 /// The entries of a value that is a list. `null` is an empty list, as programs written in Go send it.
-pub fn list(value: &RawValue) -> Option<Vec<&RawValue>> {
-    if is_null(value) {
-        return Some(Vec::new());
-    }
-    serde_json::from_str(value.get()).ok()
+pub fn list(value: Json<'_>) -> Option<Vec<Json<'_>>> {
+    (is_null(value) || value.get().starts_with('[')).then(|| entries(value).collect())
 }
 
 /// Whether a value is `null`.
-pub(crate) fn is_null(value: &RawValue) -> bool {
+pub(crate) fn is_null(value: Json<'_>) -> bool {
     value.get() == "null"
 }
 
 /// Briefly describes the value that was found at a place, for error messages.
-pub fn describe(value: Option<&RawValue>) -> String {
+pub fn describe(value: Option<Json<'_>>) -> String {
     const SHOWN_BYTES_MAX: usize = 40;
-    let Some(text) = value.map(RawValue::get) else {
+    let Some(text) = value.map(Json::get) else {
         return "nothing".to_owned();
     };
     let is_long = text.len() > SHOWN_BYTES_MAX;
@@ -156,7 +165,7 @@ pub fn describe(value: Option<&RawValue>) -> String {
 }
 
 /// Whether a value is truthy: anything but `false`, `null`, 0, and an empty text, list or object.
-pub fn is_truthy(value: &RawValue) -> bool {
+pub fn is_truthy(value: Json<'_>) -> bool {
     match value.get() {
         "false" | "null" | "\"\"" => false,
         text if text.starts_with('{') => members(value).next().is_some(),
@@ -165,35 +174,58 @@ pub fn is_truthy(value: &RawValue) -> bool {
     }
 }
 
-/// The text that all spellings of a value have in common: programs escape different characters, write numbers
-/// in different ways, and the members of objects in any order.
-pub fn canonical(value: &RawValue) -> Cow<'_, str> {
-    let text = value.get();
-    match text.as_bytes().first() {
-        Some(b'{') => canonical_object(value),
-        Some(b'[') => {
-            let entries: Vec<Cow<'_, str>> = list(value)
-                .unwrap_or_default()
-                .into_iter()
-                .map(canonical)
-                .collect();
-            Some(format!("[{}]", entries.join(",")))
-        }
-        Some(b'"') if text.contains('\\') => {
-            let text = serde_json::from_str::<String>(text).ok();
-            text.map(|text| Value::from(text).to_string())
-        }
-        _ => Decimal::of(value).map(|number| number.canonical()),
-    }
-    .map_or(Cow::Borrowed(text), Cow::Owned)
+/// Whether two values are equal, however they are written.
+pub(crate) fn is_equal(one: Json<'_>, other: Json<'_>) -> bool {
+    one.get() == other.get() || canonical(one) == canonical(other)
 }
 
-fn canonical_object(value: &RawValue) -> Option<String> {
-    let mut members = Vec::new();
-    for (name, member) in object(value)? {
-        members.push(format!("{}:{}", Value::from(name), canonical(member)));
+/// The text that all spellings of a value have in common: programs escape different characters, write numbers
+/// in different ways, and the members of objects in any order.
+pub fn canonical(value: Json<'_>) -> Cow<'_, str> {
+    let text = value.get();
+    match text.as_bytes().first() {
+        Some(b'{' | b'[') => {
+            let mut canonical = String::with_capacity(text.len());
+            write_canonical(&mut canonical, value);
+            canonical.into()
+        }
+        Some(b'"') if has_escape(text) => match unquoted(value) {
+            Some(content) => Value::from(content).to_string().into(),
+            None => text.into(),
+        },
+        _ => Decimal::of(value).map_or(text.into(), |number| number.canonical()),
     }
-    Some(format!("{{{}}}", members.join(",")))
+}
+
+fn write_canonical(text: &mut String, value: Json<'_>) {
+    match value.get().as_bytes().first() {
+        Some(b'{') => {
+            let mut members: Vec<_> = raw_members(value)
+                .map(|(name, member)| (canonical(name), member))
+                .collect();
+            // Of members with the same name, the last one counts.
+            members.reverse();
+            members.sort_by(|(one, _), (other, _)| one.cmp(other));
+            members.dedup_by(|(one, _), (other, _)| one == other);
+
+            text.push('{');
+            for (name, member) in members {
+                text.push_str(&name);
+                write_canonical(text, member);
+                text.push(',');
+            }
+            text.push('}');
+        }
+        Some(b'[') => {
+            text.push('[');
+            for entry in entries(value) {
+                write_canonical(text, entry);
+                text.push(',');
+            }
+            text.push(']');
+        }
+        _ => text.push_str(&canonical(value)),
+    }
 }
 
 /// A text without the byte-order mark before it. RFC 8259 allows readers to ignore the mark.
@@ -205,15 +237,27 @@ pub fn without_bom(text: &Bytes) -> Bytes {
 }
 
 /// A list of these entries.
-pub fn joined(entries: &[&RawValue]) -> String {
+pub fn joined(entries: &[Json<'_>]) -> String {
     let entry_bytes: usize = entries.iter().map(|entry| entry.get().len() + 1).sum();
     let mut text = String::with_capacity(entry_bytes + 2);
     write_list(&mut text, entries.iter().copied());
     text
 }
 
+/// Appends the name of a member and its colon to a text.
+pub(crate) fn write_name(text: &mut String, name: &str) {
+    if name
+        .bytes()
+        .all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\')
+    {
+        text.extend(["\"", name, "\":"]);
+    } else {
+        text.extend([&Value::from(name).to_string(), ":"]);
+    }
+}
+
 /// Appends a list of these entries to a text.
-pub(crate) fn write_list<'v>(text: &mut String, entries: impl Iterator<Item = &'v RawValue>) {
+pub(crate) fn write_list<'v>(text: &mut String, entries: impl Iterator<Item = Json<'v>>) {
     text.push('[');
     for (nth, entry) in entries.enumerate() {
         text.push_str(if nth == 0 { "" } else { "," });
@@ -223,13 +267,19 @@ pub(crate) fn write_list<'v>(text: &mut String, entries: impl Iterator<Item = &'
 }
 
 #[cfg(test)]
+pub(crate) fn parsed(text: &str) -> Json<'_> {
+    serde_json::from_str::<serde::de::IgnoredAny>(text).unwrap();
+    Json::valid(text)
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn cutting_out_a_value_keeps_the_text_around_it() {
         let text = r#" {"a~/b": [1.10, {"é\u0041": 1E+2 }], "z":12345678901234567890123,"a":0 } "#;
-        let document: &RawValue = serde_json::from_str(text).unwrap();
+        let document = parsed(text);
         for (pointer, expected) in [
             ("", text.trim()),
             ("/a~0~1b/0", "1.10"),
@@ -258,9 +308,9 @@ mod tests {
             ("/a/b", r#"{"a":"}"}"#, None),
             ("/1", "[{}]", None),
         ] {
-            let document = serde_json::from_str(text).unwrap();
+            let document = parsed(text);
             let result = Pointer::parse(pointer).unwrap().set(document, "7");
-            assert_eq!(result.as_deref().map(RawValue::get), expected, "{text}");
+            assert_eq!(result.as_deref(), expected, "{text}");
         }
     }
 
@@ -284,7 +334,7 @@ mod tests {
             ("1", "\"1\"", false),
             ("null", "false", false),
         ] {
-            let [left, right] = [one, other].map(|text| serde_json::from_str(text).unwrap());
+            let [left, right] = [one, other].map(parsed);
             assert_eq!(
                 canonical(left) == canonical(right),
                 expected,
@@ -296,10 +346,10 @@ mod tests {
     #[test]
     fn only_false_null_zero_and_empty_values_are_not_truthy() {
         for yes in ["true", "1", "0.5", "\"index 3\"", "[0]", "{\"a\":0}"] {
-            assert!(is_truthy(serde_json::from_str(yes).unwrap()), "{yes}");
+            assert!(is_truthy(parsed(yes)), "{yes}");
         }
         for no in ["false", "null", "0", "-0.0", "\"\"", "[ ]", "{}"] {
-            assert!(!is_truthy(serde_json::from_str(no).unwrap()), "{no}");
+            assert!(!is_truthy(parsed(no)), "{no}");
         }
     }
 }

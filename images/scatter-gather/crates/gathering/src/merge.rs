@@ -3,7 +3,6 @@
 
 pub mod builtin;
 mod concat;
-mod copied;
 pub mod differing;
 mod documents;
 pub mod error;
@@ -19,6 +18,7 @@ pub mod page;
 mod partition;
 pub mod ranking;
 pub mod reduce;
+mod rows;
 mod shape;
 mod table;
 pub mod topk;

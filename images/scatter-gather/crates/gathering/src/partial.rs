@@ -1,9 +1,8 @@
 //! Reads from a JSON response whether its leaf marks it as partial.
 
 use memchr::memmem;
-use serde_json::value::RawValue;
 
-use crate::json::{Pointer, is_truthy, member};
+use crate::json::{Json, Pointer, is_truthy, member};
 
 /// The members with which the leaves of a route mark a response as partial.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -27,12 +26,15 @@ impl PartialMarks {
             return None;
         }
 
-        let document: &RawValue = serde_json::from_slice(body).ok()?;
+        let document = Json::of_body(body)?;
         let is_set = |pointer: &Pointer| pointer.of(document).is_some_and(is_truthy);
         match self {
             Self::Elasticsearch => {
                 member(document, "_shards")?;
-                ["/timed_out", "/_shards/failed"].into_iter().filter_map(Pointer::parse).find(is_set)
+                ["/timed_out", "/_shards/failed"]
+                    .into_iter()
+                    .filter_map(Pointer::parse)
+                    .find(is_set)
             }
             Self::At(pointers) => pointers.iter().find(|pointer| is_set(pointer)).cloned(),
         }

@@ -11,6 +11,7 @@ use http::{HeaderMap, Method};
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
+use crate::json::{Json, nesting_depth};
 use crate::latency::micros;
 use crate::media;
 use crate::omitted::Omitted;
@@ -222,34 +223,12 @@ fn content(body: &[u8], is_json: bool) -> Content<'_> {
 ///
 /// # Errors
 /// The body is invalid.
-pub fn check_json(body: &[u8]) -> Result<&RawValue, JsonError> {
+pub fn check_json(body: &[u8]) -> Result<Json<'_>, JsonError> {
     if nesting_depth(body) > DEPTH_MAX {
         return Err(JsonError::TooDeep);
     }
-    serde_json::from_slice(body).map_err(JsonError::Syntax)
-}
-
-/// How many lists and objects of a JSON document are open at its deepest place. Brackets within strings do not
-/// count.
-fn nesting_depth(json: &[u8]) -> usize {
-    let mut depth: usize = 0;
-    let mut deepest = 0;
-    let mut in_string = false;
-    let mut is_escaped = false;
-    for byte in json {
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' if in_string => is_escaped = true,
-            b'"' => in_string = !in_string,
-            b'[' | b'{' if !in_string => {
-                depth += 1;
-                deepest = deepest.max(depth);
-            }
-            b']' | b'}' if !in_string => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-    }
-    deepest
+    let value: &RawValue = serde_json::from_slice(body).map_err(JsonError::Syntax)?;
+    Ok(Json::valid(value.get()))
 }
 
 // === impl ClientRequest ===

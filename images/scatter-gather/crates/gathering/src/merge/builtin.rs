@@ -4,26 +4,28 @@
 //! the same result. Values that are not computed stay as the leaf has written them, and computed ones are exact.
 
 use std::borrow::Cow;
-
-use serde_json::value::RawValue;
+use std::cell::OnceCell;
 
 use super::concat;
 pub use super::concat::TableHeader;
 use super::documents::{
-    Document, addend_at, all_entries, check_average, documents, entries_and_lengths, list_at,
-    number_at, responses,
+    Document, addend_at, all_entries, check_average, documents, list_at, lists, number_at,
+    responses,
 };
 use super::error::MergeError;
 use super::group::Group;
 use super::merged::Merged;
 use super::nested::{EqualLists, join_results, nest};
-use super::partition::{Members, Partition};
+use super::partition::Partition;
+use super::rows::{Columns, Rows};
 use super::shape::Shape;
 use super::topk::TopK;
 use super::total::{More, Total};
 use super::warning::MergeWarning;
 use crate::decimal::{Decimal, average, sum};
-use crate::json::{Pointer, canonical, describe, entries, is_null, members, write_list};
+use crate::json::{
+    Json, Pointer, canonical, describe, is_equal, is_null, members, write_list, write_name,
+};
 use crate::policy::Status;
 use crate::record::Record;
 use crate::shard::ShardNumber;
@@ -109,12 +111,10 @@ impl Builtin {
                     .to_owned(),
             ));
         }
-        let document: &RawValue = serde_json::from_slice(&record.body)
-            .map_err(|error| MergeError(format!("invalid JSON: {error}")))?;
-        self.check_document(document)
+        self.check_document(Json::of_body(&record.body).unwrap_or(Json::NULL))
     }
 
-    fn check_document(&self, document: &RawValue) -> Result<(), MergeError> {
+    fn check_document(&self, document: Json<'_>) -> Result<(), MergeError> {
         match self {
             Self::First | Self::Concat(_) | Self::Keep(_) | Self::KeepPage { .. } => Ok(()),
             Self::Object(_) if document.get().starts_with('{') || is_null(document) => Ok(()),
@@ -125,16 +125,14 @@ impl Builtin {
                 list_at(document, at).map(drop)
             }
             Self::Min(at) | Self::Max(at) => {
-                number_at(RESPONSE, document, at, Decimal::of).map(drop)
+                number_at(RESPONSE, at.of(document), at, Decimal::of).map(drop)
             }
-            Self::Sum(at) => addend_at(RESPONSE, document, at, Decimal::of).map(drop),
+            Self::Sum(at) => addend_at(RESPONSE, at.of(document), at, Decimal::of).map(drop),
             Self::Average { sum, count } => {
-                check_average(RESPONSE, document, sum, count, Decimal::of)
+                let addend = |at: &Pointer| addend_at(RESPONSE, at.of(document), at, Decimal::of);
+                check_average(RESPONSE, addend(sum)?, addend(count)?, sum, count)
             }
-            Self::Group(group) => {
-                let list = list_at(document, &group.at)?;
-                entries(list).try_for_each(|entry| group.check(entry))
-            }
+            Self::Group(group) => group.check(list_at(document, &group.at)?),
             Self::Histogram(at) => check_histogram(document, at),
             Self::Vote(at) => match at.of(document) {
                 Some(_) => Ok(()),
@@ -191,7 +189,7 @@ impl Builtin {
                 return Ok(empty);
             }
         }
-        let documents = documents(records)?;
+        let documents = documents(records);
         let mut warnings = Vec::new();
         Ok(Merged {
             kind: "application/json".to_owned(),
@@ -242,9 +240,9 @@ impl Builtin {
             Self::Vote(at) => vote(documents, at),
             Self::Keep(at) => keep(documents, at, warnings),
             Self::KeepPage { at, sent, chosen } => {
-                let first = documents.iter().find_map(|(_, document)| at.of(document));
+                let first = documents.iter().find_map(|(_, document)| at.of(*document));
                 let sent = sent.to_string();
-                match first.map(RawValue::get) {
+                match first.map(Json::get) {
                     Some(value) if value.trim_matches('"') == sent => {
                         document(at, &value.replace(&sent, &chosen.to_string()))
                     }
@@ -256,10 +254,10 @@ impl Builtin {
     }
 }
 
-fn check_histogram(document: &RawValue, at: &Pointer) -> Result<(), MergeError> {
+fn check_histogram(document: Json<'_>, at: &Pointer) -> Result<(), MergeError> {
     let found = at.of(document);
     let counts = found
-        .filter(|value| value.get().starts_with('{') || is_null(value))
+        .filter(|value| value.get().starts_with('{') || is_null(*value))
         .ok_or_else(|| {
             let found = describe(found);
             MergeError(format!(
@@ -283,24 +281,26 @@ fn truncated_list(documents: &[Document<'_>], at: &Pointer) -> Option<MergeWarni
     let has_more = |document| Total::Usual.has_more_without_usual_numbers(document, at, 0);
     let &(shard, _) = documents
         .iter()
-        .find(|(_, document)| has_more(document) == Some(More::Reported))?;
+        .find(|(_, document)| has_more(*document) == Some(More::Reported))?;
     let at = at.clone();
     Some(MergeWarning::TruncatedList { shard, at })
 }
 
 fn union(documents: &[Document<'_>], at: &Pointer) -> Result<String, MergeError> {
-    let (entries, _) = entries_and_lengths(documents, at);
-    let partition = Partition::new(&entries, canonical)?;
-    let mut distinct = Vec::with_capacity(partition.groups().count());
-    distinct.extend(partition.groups().map(Members::first));
-    Ok(Shape::of(documents, at).list_document(&distinct))
+    let lists: Vec<Json<'_>> = lists(documents, at).collect();
+    let rows = Rows::read(&lists, &Columns::new([]))?;
+    let partition = Partition::new(rows.all().len(), |row| canonical(rows.entry(row)))?;
+    let distinct = partition
+        .groups()
+        .map(|members| rows.entry(members.first()));
+    Ok(Shape::of(documents, at).list_document(distinct))
 }
 
 /// The numbers of all shards at a place.
 fn numbers<'v>(documents: &[Document<'v>], at: &Pointer) -> Vec<Decimal<'v>> {
     documents
         .iter()
-        .filter_map(|(_, document)| Decimal::of(at.of(document)?))
+        .filter_map(|(_, document)| Decimal::of(at.of(*document)?))
         .collect()
 }
 
@@ -312,30 +312,44 @@ fn text_or_null<'v>(number: Option<&Decimal<'v>>) -> &'v str {
 fn histogram(documents: &[Document<'_>], at: &Pointer) -> Result<String, MergeError> {
     let histograms: Vec<Document<'_>> = documents
         .iter()
-        .filter_map(|(shard, document)| Some((*shard, at.of(document)?)))
+        .filter_map(|(shard, document)| Some((*shard, at.of(*document)?)))
         .collect();
     let counts = super::members::sorted(&histograms);
 
     let mut text = String::from("{");
     for same_name in counts.chunk_by(|one, other| one.name == other.name) {
         let comma = if text.len() == 1 { "" } else { "," };
-        let name = serde_json::Value::from(same_name[0].name.as_ref());
         let total = sum(same_name
             .iter()
             .filter_map(|count| Decimal::of(count.value)))?;
-        text.push_str(&format!("{comma}{name}:{total}"));
+        text.push_str(comma);
+        write_name(&mut text, &same_name[0].name);
+        text.push_str(&total);
     }
     text.push('}');
     Ok(text)
 }
 
 fn vote(documents: &[Document<'_>], at: &Pointer) -> String {
-    let mut votes: Vec<(Cow<'_, str>, &str, usize)> = Vec::new();
-    for value in documents.iter().filter_map(|(_, document)| at.of(document)) {
-        let known = canonical(value);
-        match votes.iter_mut().find(|(other, ..)| *other == known) {
-            Some((.., count)) => *count += 1,
-            None => votes.push((known, value.get(), 1)),
+    let mut votes: Vec<(OnceCell<Cow<'_, str>>, Json<'_>, usize)> = Vec::new();
+    for value in documents
+        .iter()
+        .filter_map(|(_, document)| at.of(*document))
+    {
+        // Shards that agree usually write their value alike, and then it need not be taken apart.
+        let known = OnceCell::new();
+        let same_text = votes
+            .iter()
+            .position(|(_, other, _)| other.get() == value.get());
+        let same = same_text.or_else(|| {
+            votes.iter().position(|(other_known, other, _)| {
+                other_known.get_or_init(|| canonical(*other))
+                    == known.get_or_init(|| canonical(value))
+            })
+        });
+        match same {
+            Some(index) => votes[index].2 += 1,
+            None => votes.push((known, value, 1)),
         }
     }
     // If several values have the most votes, the first of them wins.
@@ -343,18 +357,20 @@ fn vote(documents: &[Document<'_>], at: &Pointer) -> String {
         .iter()
         .rev()
         .max_by_key(|(.., count)| *count)
-        .map_or(("null", 0), |(_, value, count)| (*value, *count));
+        .map_or(("null", 0), |(_, value, count)| (value.get(), *count));
     let agreement = count as f64 / documents.len().max(1) as f64;
     format!("{{\"value\":{value},\"votes\":{count},\"agreement\":{agreement}}}")
 }
 
 /// A document with the first value that a shard has at a place. It is `null` if no shard has one.
 fn keep(documents: &[Document<'_>], at: &Pointer, warnings: &mut Vec<MergeWarning>) -> String {
-    let mut values = documents.iter().filter_map(|(_, document)| at.of(document));
+    let mut values = documents
+        .iter()
+        .filter_map(|(_, document)| at.of(*document));
     let Some(first) = values.next() else {
         return "null".to_owned();
     };
-    if values.any(|other| other.get() != first.get() && canonical(other) != canonical(first)) {
+    if values.any(|other| !is_equal(first, other)) {
         warnings.push(MergeWarning::DifferentMember { at: at.clone() });
     }
     Shape::of(documents, at).document(first.get())
@@ -369,12 +385,11 @@ fn several(
 ) -> Result<String, MergeError> {
     let mut results = Vec::with_capacity(mergers.len());
     for merger in mergers {
-        let result = RawValue::from_string(merger.combine(documents, records, warnings)?);
-        results.push(result.map_err(|error| MergeError(error.to_string()))?);
+        results.push(merger.combine(documents, records, warnings)?);
     }
     // The results are joined as if each came from another shard.
     let results: Vec<Document<'_>> = ShardNumber::all(results.len())
-        .zip(results.iter().map(Box::as_ref))
+        .zip(results.iter().map(|result| Json::valid(result)))
         .collect();
     join_results(&results).map_err(|_| {
         MergeError("two mergers of this route have results at the same place".to_owned())

@@ -1,18 +1,16 @@
 //! Reads the lists and numbers that mergers need from the JSON responses of the shards.
 
-use serde_json::value::RawValue;
-
 use super::error::MergeError;
 use crate::decimal::Decimal;
-use crate::json::{Pointer, describe, entries, is_null};
+use crate::json::{Json, Pointer, describe, entries, is_null};
 use crate::record::Record;
 use crate::shard::ShardNumber;
 
 /// The response of a shard.
-pub(super) type Document<'v> = (ShardNumber, &'v RawValue);
+pub(super) type Document<'v> = (ShardNumber, Json<'v>);
 
 /// Reads a number from a value: [`Decimal::of`], or [`Decimal::of_quoted`] where quotes are allowed.
-type ReadNumber<'v> = fn(&'v RawValue) -> Option<Decimal<'v>>;
+type ReadNumber<'v> = fn(Json<'v>) -> Option<Decimal<'v>>;
 
 /// The successful responses that have a body. A leaf may have nothing to contribute.
 pub(super) fn responses(records: &[Record]) -> impl Iterator<Item = &Record> {
@@ -20,26 +18,16 @@ pub(super) fn responses(records: &[Record]) -> impl Iterator<Item = &Record> {
 }
 
 /// The JSON of all responses.
-pub(super) fn documents(records: &[Record]) -> Result<Vec<Document<'_>>, MergeError> {
-    let mut documents = Vec::with_capacity(records.len());
-    for Record { shard, body, .. } in responses(records) {
-        let document = serde_json::from_slice(body).map_err(|error| {
-            MergeError(format!(
-                "the response of shard {shard} is not valid JSON: {error}"
-            ))
-        })?;
-        documents.push((*shard, document));
-    }
-    Ok(documents)
+pub(super) fn documents(records: &[Record]) -> Vec<Document<'_>> {
+    responses(records)
+        .filter_map(|record| Some((record.shard, Json::of_body(&record.body)?)))
+        .collect()
 }
 
 /// The list at a place. `null` is an empty list, as programs written in Go send it.
-pub(super) fn list_at<'v>(
-    document: &'v RawValue,
-    at: &Pointer,
-) -> Result<&'v RawValue, MergeError> {
+pub(super) fn list_at<'v>(document: Json<'v>, at: &Pointer) -> Result<Json<'v>, MergeError> {
     let found = at.of(document);
-    let list = found.filter(|value| value.get().starts_with('[') || is_null(value));
+    let list = found.filter(|value| value.get().starts_with('[') || is_null(*value));
     list.ok_or_else(|| {
         let found = describe(found);
         MergeError(format!(
@@ -48,14 +36,13 @@ pub(super) fn list_at<'v>(
     })
 }
 
-/// The number at a place. `None` for `null`, which a shard without matches sends.
+/// The number that was found at a place. `None` for `null`, which a shard without matches sends.
 pub(super) fn number_at<'v>(
     whose: &str,
-    value: &'v RawValue,
+    found: Option<Json<'v>>,
     at: &Pointer,
     read: ReadNumber<'v>,
 ) -> Result<Option<Decimal<'v>>, MergeError> {
-    let found = at.of(value);
     let number = found.and_then(read);
     if number.is_none() && !found.is_some_and(is_null) {
         let found = describe(found);
@@ -66,14 +53,14 @@ pub(super) fn number_at<'v>(
     Ok(number)
 }
 
-/// The number at a place, if it can be added up. `None` for `null`.
+/// The number that was found at a place, if it can be added up. `None` for `null`.
 pub(super) fn addend_at<'v>(
     whose: &str,
-    value: &'v RawValue,
+    found: Option<Json<'v>>,
     at: &Pointer,
     read: ReadNumber<'v>,
 ) -> Result<Option<Decimal<'v>>, MergeError> {
-    match number_at(whose, value, at, read)? {
+    match number_at(whose, found, at, read)? {
         Some(number) if !number.can_be_added() => Err(MergeError(format!(
             "{whose} has a number at {at} that is too large or too long to be added up"
         ))),
@@ -83,15 +70,13 @@ pub(super) fn addend_at<'v>(
 
 /// Checks the sum and the count of a shard. One of them may be `null` only if the other is `null` or 0, because
 /// half of a pair would falsify the average.
-pub(super) fn check_average<'v>(
+pub(super) fn check_average(
     whose: &str,
-    value: &'v RawValue,
+    sum: Option<Decimal<'_>>,
+    count: Option<Decimal<'_>>,
     sum_at: &Pointer,
     count_at: &Pointer,
-    read: ReadNumber<'v>,
 ) -> Result<(), MergeError> {
-    let sum = addend_at(whose, value, sum_at, read)?;
-    let count = addend_at(whose, value, count_at, read)?;
     let (null_at, number_at) = match (sum, count) {
         (None, Some(count)) if !count.is_zero() => (sum_at, count_at),
         (Some(sum), None) if !sum.is_zero() => (count_at, sum_at),
@@ -103,33 +88,20 @@ pub(super) fn check_average<'v>(
     )))
 }
 
-/// The entries of the lists of all shards at a place, and the length of each shard's list.
-pub(super) fn entries_and_lengths<'v>(
-    documents: &[Document<'v>],
-    at: &Pointer,
-) -> (Vec<&'v RawValue>, Vec<usize>) {
-    let lists: Vec<&RawValue> = lists(documents, at).collect();
-    let lengths: Vec<usize> = lists.iter().map(|list| entries(list).count()).collect();
-    // A vector that grows would need up to three times the memory.
-    let mut all = Vec::with_capacity(lengths.iter().sum());
-    all.extend(lists.into_iter().flat_map(entries));
-    (all, lengths)
-}
-
 /// The list of each shard at a place.
 pub(super) fn lists<'v>(
     documents: &[Document<'v>],
     at: &Pointer,
-) -> impl Iterator<Item = &'v RawValue> {
+) -> impl Iterator<Item = Json<'v>> {
     documents
         .iter()
-        .map(|(_, document)| at.of(document).unwrap_or(RawValue::NULL))
+        .map(|(_, document)| at.of(*document).unwrap_or(Json::NULL))
 }
 
 /// The entries of the lists of all shards at a place.
 pub(super) fn all_entries<'v>(
     documents: &[Document<'v>],
     at: &Pointer,
-) -> impl Iterator<Item = &'v RawValue> {
+) -> impl Iterator<Item = Json<'v>> {
     lists(documents, at).flat_map(entries)
 }

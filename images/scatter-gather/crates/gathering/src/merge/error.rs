@@ -3,7 +3,7 @@
 use crate::decimal::SumError;
 
 /// Why responses cannot be merged, as a message for the client.
-#[derive(Debug, Eq, PartialEq, thiserror::Error)]
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{0}")]
 pub struct MergeError(pub(super) String);
 

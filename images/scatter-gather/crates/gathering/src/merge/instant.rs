@@ -52,7 +52,7 @@ fn digits(text: &str, count: usize, max: i64) -> Option<(i64, &str)> {
     if !number.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let number = number.parse().ok()?;
+    let number = number.bytes().fold(0, |number, digit| number * 10 + i64::from(digit - b'0'));
     (number <= max).then_some((number, rest))
 }
 

@@ -3,21 +3,19 @@
 //!
 //! The estimates follow the data structures of the mergers, and assume the worst case, such as that all keys differ.
 
-use serde_json::value::RawValue;
-
 use super::builtin::Builtin;
 use super::documents::{Document, all_entries, documents};
 use super::group::Group;
 use super::members;
 use super::partition::Partition;
 use super::ranking::candidates_max;
+use super::rows::{Columns, Rows};
 use super::topk::TopK;
-use crate::json::{Pointer, entries, raw_members};
+use crate::json::{Json, Pointer, entries, raw_members};
 use crate::record::Record;
-use crate::shard::ShardNumber;
 
 /// Memory for a value that is sorted, or that is stored in a map.
-const VALUE_BYTES: usize = 192;
+const VALUE_BYTES: usize = 224;
 /// Memory for an entry in a growing list of candidates.
 const CANDIDATE_BYTES: usize = 64;
 /// Copies of its text that exist while a value is compared with another one.
@@ -60,8 +58,7 @@ impl Builtin {
             Self::First => 0,
             Self::Concat(_) => records.iter().map(|record| record.body.len() + 1).sum(),
             _ => {
-                // With invalid JSON, the merge fails before it needs memory.
-                let need = self.need(&documents(records).unwrap_or_default());
+                let need = self.need(&documents(records));
                 need.working + need.result
             }
         }
@@ -81,7 +78,10 @@ impl Builtin {
             | Self::KeepPage { at, .. } => {
                 // One value after the other is taken apart, and only its text is kept.
                 let mut need = Need::default();
-                for value in documents.iter().filter_map(|(_, document)| at.of(document)) {
+                for value in documents
+                    .iter()
+                    .filter_map(|(_, document)| at.of(*document))
+                {
                     need.working = need.working.max(parsed_bytes(value));
                     need.result += value.get().len();
                 }
@@ -89,7 +89,10 @@ impl Builtin {
             }
             Self::Histogram(at) => {
                 let mut need = Need::default();
-                for value in documents.iter().filter_map(|(_, document)| at.of(document)) {
+                for value in documents
+                    .iter()
+                    .filter_map(|(_, document)| at.of(*document))
+                {
                     // The text of the result grows, and is copied into its document.
                     need.working += nested_bytes(value) + value.get().len() * TEXT_COPIES;
                     need.result += value.get().len();
@@ -99,20 +102,21 @@ impl Builtin {
             Self::Object(_) => {
                 let mut need = Need::default();
                 for (_, document) in documents {
-                    need.working += nested_bytes(document);
+                    need.working += nested_bytes(*document);
                     need.result += document.get().len();
                 }
                 need
             }
             Self::Union(at) => {
-                let lists = Lists::measure(documents, at, &[]);
-                let entry_bytes = Partition::ENTRY_BYTES + size_of::<&RawValue>();
+                let columns = Columns::new([]);
+                let lists = Lists::measure(documents, at, &columns);
+                let entry_bytes = Rows::row_bytes(&columns) + Partition::ROW_BYTES;
                 Need {
                     working: lists.texts.count * entry_bytes + lists.compared.of(2),
                     result: lists.texts.total,
                 }
             }
-            Self::TopK(topk) => topk_need(topk, documents, &topk.at),
+            Self::TopK(topk) => topk_need(topk, documents),
             Self::Group(group) => group_need(group, documents),
             Self::Several(mergers) => {
                 let mut all = Need::default();
@@ -128,33 +132,36 @@ impl Builtin {
     }
 }
 
-/// Bytes that `topk` needs to find the best entries of one list.
-pub(super) fn sorting_bytes(topk: &TopK, list: &RawValue) -> usize {
-    topk_need(topk, &[(ShardNumber(0), list)], &Pointer::default()).working
+/// Bytes that `topk` needs to find the best of these rows.
+pub(super) fn sorting_bytes(topk: &TopK, rows: &Rows<'_>) -> usize {
+    let width = topk.columns().len();
+    let mut candidates = Sizes::default();
+    for row in rows.all() {
+        candidates.add(candidate_bytes(
+            (0..width).map(|column| rows.value(row, column)),
+        ));
+    }
+    candidates.of(candidates_max(topk.needed()))
 }
 
-fn topk_need(topk: &TopK, documents: &[Document<'_>], at: &Pointer) -> Need {
-    let pointers: Vec<&Pointer> = topk
-        .by
-        .iter()
-        .map(|field| &field.at)
-        .chain(&topk.unique)
-        .collect();
-    let lists = Lists::measure(documents, at, &pointers);
+fn candidate_bytes<'v>(values: impl Iterator<Item = Option<Json<'v>>>) -> usize {
+    let value_bytes = values.map(|value| value.map_or(VALUE_BYTES, parsed_bytes));
+    CANDIDATE_BYTES + value_bytes.sum::<usize>()
+}
+
+fn topk_need(topk: &TopK, documents: &[Document<'_>]) -> Need {
+    let columns = topk.columns();
+    let lists = Lists::measure(documents, &topk.at, &columns);
     Need {
-        working: lists.candidates.of(candidates_max(topk.needed())),
+        working: lists.texts.count * Rows::row_bytes(&columns)
+            + lists.candidates.of(candidates_max(topk.needed())),
         result: lists.texts.of(topk.n),
     }
 }
 
 fn group_need(group: &Group, documents: &[Document<'_>]) -> Need {
-    let pointers: Vec<&Pointer> = group
-        .by
-        .iter()
-        .chain(&group.extremes)
-        .map(|field| &field.at)
-        .collect();
-    let lists = Lists::measure(documents, &group.at, &pointers);
+    let sorted_by = Columns::new(group.by.iter().map(|field| &field.at));
+    let lists = Lists::measure(documents, &group.at, &sorted_by);
 
     // A row is no longer than the entries of its group together, apart from its averages.
     let added_bytes: usize = group
@@ -171,28 +178,32 @@ fn group_need(group: &Group, documents: &[Document<'_>]) -> Need {
     let chosen = group.n.unwrap_or(usize::MAX);
     let candidates = candidates_max(chosen);
     Need {
-        working: lists.texts.count * Partition::ENTRY_BYTES
+        working: lists.texts.count * (Rows::row_bytes(&group.columns()) + Partition::ROW_BYTES)
             + lists.compared.of(2)
             + lists.candidates.of(candidates)
-            + row_bytes(candidates),
+            + row_bytes(chosen.max(1)),
         result: row_bytes(chosen),
     }
 }
 
 /// Memory for a value that is taken apart completely.
-fn parsed_bytes(value: &RawValue) -> usize {
+fn parsed_bytes(value: Json<'_>) -> usize {
     let text = value.get();
     let mut values = 1;
     if text.starts_with(['[', '{']) {
         // One of these precedes each inner value. Those within strings only make the estimate higher.
-        values += text.bytes().filter(|byte| b",[{".contains(byte)).count();
+        let is_before_value = |byte: &u8| u8::from(matches!(byte, b',' | b'[' | b'{'));
+        // The compiler counts many bytes at once if the count fits into a byte.
+        for chunk in text.as_bytes().chunks(128) {
+            values += usize::from(chunk.iter().map(is_before_value).sum::<u8>());
+        }
     }
     values * VALUE_BYTES + text.len() * TEXT_COPIES
 }
 
 /// Memory for a value of the merger `object`. It sorts the members of an object and then joins one member after the
 /// other, and it compares lists entry by entry.
-fn nested_bytes(value: &RawValue) -> usize {
+fn nested_bytes(value: Json<'_>) -> usize {
     if value.get().starts_with('{') {
         let mut sorted = 0;
         let mut largest = 0;
@@ -208,16 +219,15 @@ fn nested_bytes(value: &RawValue) -> usize {
 // === impl Lists ===
 
 impl Lists {
-    /// Measures the lists at `at`, whose entries are sorted by their values at `pointers`.
-    fn measure(documents: &[Document<'_>], at: &Pointer, pointers: &[&Pointer]) -> Self {
+    /// Measures the lists at `at`, whose entries are sorted by these columns.
+    fn measure(documents: &[Document<'_>], at: &Pointer, sorted_by: &Columns<'_>) -> Self {
         let mut lists = Self::default();
+        let mut values = Vec::new();
         for entry in all_entries(documents, at) {
-            let value_bytes: usize = pointers
-                .iter()
-                .map(|pointer| pointer.of(entry))
-                .map(|it| it.map_or(VALUE_BYTES, parsed_bytes))
-                .sum();
-            lists.candidates.add(CANDIDATE_BYTES + value_bytes);
+            sorted_by.find(entry, &mut values);
+            lists
+                .candidates
+                .add(candidate_bytes(values.iter().copied()));
             lists.texts.add(entry.get().len() + 1);
             lists.compared.add(parsed_bytes(entry));
         }

@@ -1,14 +1,13 @@
 //! Makes one JSON object of several: members with different names are all kept, and objects and lists of the same name
 //! are joined.
 
-use std::fmt::Write;
-
-use serde_json::value::RawValue;
-
 use super::documents::Document;
 use super::error::MergeError;
 use super::members;
-use crate::json::{canonical, entries, is_null, raw_members, unquoted, write_list};
+use crate::json::{
+    Json, canonical, entries, has_escape, is_equal, is_null, raw_members, unquoted, write_list,
+    write_name,
+};
 use crate::shard::ShardNumber;
 
 /// Decides how the merger `object` treats a list that several shards have at the same place.
@@ -43,7 +42,10 @@ struct Joiner {
 ///
 /// # Errors
 /// Two shards have different values at the same place.
-pub(super) fn nest(documents: &[Document<'_>], equal_lists: EqualLists) -> Result<String, MergeError> {
+pub(super) fn nest(
+    documents: &[Document<'_>],
+    equal_lists: EqualLists,
+) -> Result<String, MergeError> {
     let mut joiner = Joiner::new(documents, Lists::Appended(equal_lists));
     joiner.join_objects(&without_nulls(documents));
     joiner.check_conflict()?;
@@ -64,7 +66,7 @@ pub(super) fn join_results(results: &[Document<'_>]) -> Result<String, MergeErro
 
 fn without_nulls<'v>(values: &[Document<'v>]) -> Vec<Document<'v>> {
     let mut values = values.to_vec();
-    values.retain(|(_, value)| !is_null(value));
+    values.retain(|(_, value)| !is_null(*value));
     values
 }
 
@@ -103,8 +105,7 @@ impl Joiner {
             [(_, first), ..] if first.get().starts_with('{') => self.join_objects(values),
             [(_, first), ..] if first.get().starts_with('[') => self.join_lists(values),
             [(_, first), others @ ..] => {
-                let expected = canonical(first);
-                self.require(others, |other| canonical(other) == expected);
+                self.require(others, |other| is_equal(*first, other));
                 self.text.push_str(first.get());
             }
         }
@@ -113,7 +114,8 @@ impl Joiner {
     fn join_objects(&mut self, objects: &[Document<'_>]) {
         self.require(objects, |value| {
             value.get().starts_with('{')
-                && raw_members(value).all(|(name, _)| unquoted(name).is_some())
+                && (!has_escape(value.get())
+                    || raw_members(value).all(|(name, _)| unquoted(name).is_some()))
         });
 
         let members = members::sorted(objects);
@@ -126,8 +128,8 @@ impl Joiner {
         {
             let name = same_name[0].name.as_ref();
             let comma = if nth == 0 { "" } else { "," };
-            // Writing to memory does not fail.
-            let _ = write!(self.text, "{comma}{}:", serde_json::Value::from(name));
+            self.text.push_str(comma);
+            write_name(&mut self.text, name);
 
             values.clear();
             values.extend(
@@ -173,12 +175,12 @@ impl Joiner {
     fn append_lists(&mut self, lists: &[Document<'_>], equal_lists: EqualLists) {
         let mut kept = Vec::new();
         for &(_, list) in lists {
-            let is_equal = |other: &&RawValue| {
-                entries(other)
+            let is_same = |other: &Json<'_>| {
+                entries(*other)
                     .map(canonical)
                     .eq(entries(list).map(canonical))
             };
-            if equal_lists == EqualLists::Joined || !kept.iter().any(is_equal) {
+            if equal_lists == EqualLists::Joined || !kept.iter().any(is_same) {
                 kept.push(list);
             }
         }
@@ -190,9 +192,12 @@ impl Joiner {
     }
 
     /// Notes a conflict unless all values fit.
-    fn require(&mut self, values: &[Document<'_>], fits: impl Fn(&RawValue) -> bool) {
-        if let Some((shard, _)) = values.iter().find(|(_, value)| !fits(value))
-            && self.conflict.as_ref().is_none_or(|(lowest, _)| shard < lowest)
+    fn require(&mut self, values: &[Document<'_>], fits: impl Fn(Json<'_>) -> bool) {
+        if let Some((shard, _)) = values.iter().find(|(_, value)| !fits(*value))
+            && self
+                .conflict
+                .as_ref()
+                .is_none_or(|(lowest, _)| shard < lowest)
         {
             self.conflict = Some((*shard, self.pointer.clone()));
         }

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use std::slice;
 
 use bytes::Bytes;
-use serde_json::value::RawValue;
 
 use super::builtin::Builtin;
 use super::topk::{Page, Parameter, TopK};
 use crate::decimal::Decimal;
-use crate::json::{Pointer, describe, is_null, without_bom};
+use crate::json::{Json, Pointer, describe, is_null, without_bom};
 use crate::query;
 use crate::record::check_json;
 
@@ -35,7 +34,7 @@ pub struct ChosenPage {
 struct Request<'r> {
     query: String,
     /// `None` if the route has no parameter in the body.
-    body: Option<Cow<'r, RawValue>>,
+    body: Option<Cow<'r, str>>,
 }
 
 // === impl Builtin ===
@@ -115,7 +114,7 @@ impl Builtin {
         Ok(Some(ChosenPage {
             merger,
             query: request.query,
-            body: request.body.map(|body| body.get().to_owned().into()),
+            body: request.body.map(|body| body.into_owned().into()),
             names,
         }))
     }
@@ -218,8 +217,9 @@ impl Request<'_> {
     }
 
     /// The value at a place of the body. `null` counts as missing.
-    fn in_body(&self, at: &Pointer) -> Option<&RawValue> {
-        at.of(self.body.as_ref()?).filter(|value| !is_null(value))
+    fn in_body(&self, at: &Pointer) -> Option<Json<'_>> {
+        at.of(Json::valid(self.body.as_ref()?))
+            .filter(|value| !is_null(*value))
     }
 
     /// Adds a parameter to the query, or sets it in the body.
@@ -237,7 +237,7 @@ impl Request<'_> {
 
     fn set_in_body(&mut self, at: &Pointer, number: usize) -> Result<(), InvalidPage> {
         let body = self.body.as_ref();
-        let body = body.and_then(|body| at.set(body, &number.to_string()));
+        let body = body.and_then(|body| at.set(Json::valid(body), &number.to_string()));
         let body = body.ok_or_else(|| {
             InvalidPage(format!(
                 "the body of the request has no JSON object that can hold the size of the page at {at}"
@@ -248,8 +248,8 @@ impl Request<'_> {
     }
 }
 
-fn json_body(body: &[u8]) -> Result<Cow<'_, RawValue>, InvalidPage> {
-    check_json(body).map(Cow::Borrowed).map_err(|reason| {
+fn json_body(body: &[u8]) -> Result<Cow<'_, str>, InvalidPage> {
+    check_json(body).map(|json| json.get().into()).map_err(|reason| {
         InvalidPage(format!(
             "this route reads the page from a JSON body, and the body of the request cannot be read: {reason}"
         ))

@@ -8,13 +8,13 @@ mod possible;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::HashSet;
+use std::ops::Range;
 
-use serde_json::value::RawValue;
 
 use super::error::MergeError;
 use super::instant::Instant;
 use crate::decimal::{Decimal, non_finite};
-use crate::json::{Pointer, canonical, entries, is_null, unquoted};
+use crate::json::{Json, Pointer, canonical, entries, is_null, unquoted};
 use crate::omitted::{Column, Omitted};
 
 /// Texts that stand for a missing value among numbers or timestamps.
@@ -67,21 +67,23 @@ pub enum Texts {
     Plain,
 }
 
-/// The order of the entries of one merge: by the first field, with ties decided by the further fields.
+/// The rows that are sorted. A row is named by a number, which also decides ties.
+pub(super) trait SortValues {
+    /// The JSON that a row has for the sort field with this index.
+    fn sort_value(&self, row: usize, field: usize) -> Option<Cow<'_, str>>;
+}
+
+/// The order of the rows of one merge: by the first field, with ties decided by the further fields.
 ///
-/// All entries must be [counted](Ranking::count) before any are compared.
-pub(super) struct Ranking<'f> {
-    by: &'f [SortField],
+/// All rows must be [counted](Ranking::count) before any are compared.
+pub(super) struct Ranking<'r> {
+    by: &'r [SortField],
+    values: &'r dyn SortValues,
+    /// Whether `values` has one more field, which identifies a row. Of rows with the same id, only the best one counts.
+    has_ids: bool,
     /// One for each field.
     columns: Vec<Column>,
     entry_count: usize,
-}
-
-/// An entry that may belong to a result.
-pub(super) struct Candidate<'v> {
-    /// The position among all entries, which decides ties.
-    pub(super) index: usize,
-    pub(super) entry: Cow<'v, RawValue>,
 }
 
 /// A value by which entries are sorted.
@@ -160,23 +162,31 @@ impl SortField {
 
 // === impl Ranking ===
 
-impl<'f> Ranking<'f> {
-    pub(super) fn new(by: &'f [SortField]) -> Self {
+impl<'r> Ranking<'r> {
+    pub(super) fn new(by: &'r [SortField], values: &'r dyn SortValues) -> Self {
         Self {
             by,
+            values,
+            has_ids: false,
             columns: by.iter().map(|_| Column::default()).collect(),
             entry_count: 0,
         }
     }
 
-    /// Notes the types of an entry's values.
-    pub(super) fn count(&mut self, entry: &RawValue) {
-        self.entry_count += 1;
-        for (field, column) in self.by.iter().zip(&mut self.columns) {
-            let value = field.at.of(entry);
-            column.is_present |= value.is_some();
-            if let Some(key) = value.and_then(key) {
-                column.count(&key);
+    pub(super) fn with_ids(self, has_ids: bool) -> Self {
+        Self { has_ids, ..self }
+    }
+
+    /// Notes the types of these rows' values.
+    pub(super) fn count(&mut self, rows: impl Iterator<Item = usize>) {
+        for row in rows {
+            self.entry_count += 1;
+            for (field, column) in self.columns.iter_mut().enumerate() {
+                let value = self.values.sort_value(row, field);
+                column.is_present |= value.is_some();
+                if let Some(key) = key_of(value.as_deref()) {
+                    column.count(&key);
+                }
             }
         }
     }
@@ -207,113 +217,108 @@ impl<'f> Ranking<'f> {
         Ok(())
     }
 
-    /// Returns the first `count` entries in this order, and stores at most [`candidates_max`] on the way. Of several
-    /// entries with the same value at `unique`, only the first one counts.
-    pub(super) fn best<'v>(
-        &self,
-        entries: impl Iterator<Item = Cow<'v, RawValue>>,
-        count: usize,
-        unique: Option<&Pointer>,
-    ) -> Vec<Candidate<'v>> {
-        let mut candidates = Vec::new();
-        for (index, entry) in entries.enumerate() {
-            candidates.push(Candidate { index, entry });
-            if candidates.len() == candidates_max(count) {
-                candidates = self.keep_best(candidates, count, unique);
-            }
+    /// Returns the first `count` of these rows in this order, and stores at most [`candidates_max`] on the way.
+    pub(super) fn best(&self, rows: impl Iterator<Item = usize>, count: usize) -> Vec<usize> {
+        let mut rows = rows.peekable();
+        let mut best = Vec::new();
+        while count > 0 && rows.peek().is_some() {
+            // Once the result is full, most rows are dismissed by a comparison with its end.
+            let end = best.get(count - 1).copied();
+            let room = candidates_max(count) - best.len();
+            self.with_ranks(end.as_slice(), |end_ranks| {
+                let is_better = |row: &usize| end.is_none() || self.compare_with(*row, end_ranks).is_lt();
+                best.extend(rows.by_ref().filter(is_better).take(room));
+            });
+            best = self.sorted(&best);
+            self.keep_unique(&mut best);
+            best.truncate(count);
         }
-        self.keep_best(candidates, count, unique)
+        best
     }
 
-    /// Compares two entries.
-    pub(super) fn compare(&self, one: &RawValue, other: &RawValue) -> Ordering {
-        let one: Vec<_> = self.keys(one).collect();
-        let other: Vec<_> = self.keys(other).collect();
-        self.compare_ranks(&self.ranks(&one), &self.ranks(&other))
+    /// Compares two rows by their values.
+    pub(super) fn compare(&self, one: usize, other: usize) -> Ordering {
+        let compare = |field| self.with_rank(other, field, |other| self.compare_field(one, field, other));
+        first_difference((0..self.by.len()).map(compare))
     }
 
-    /// Whether the entries are in this order already.
-    pub(super) fn is_sorted<'v>(&self, entries: impl Iterator<Item = &'v RawValue>) -> bool {
-        self.first_unsorted(entries).is_none()
-    }
-
-    /// The position of the first entry that ranks behind the next one.
-    pub(super) fn first_unsorted<'v>(
-        &self,
-        entries: impl Iterator<Item = &'v RawValue>,
-    ) -> Option<usize> {
-        let mut keys = entries.map(|entry| self.keys(entry).collect::<Vec<_>>());
-        let mut previous = keys.next()?;
-        keys.position(|next| {
-            let ordering = self.compare_ranks(&self.ranks(&previous), &self.ranks(&next));
-            previous = next;
-            ordering.is_gt()
+    /// The first row that ranks behind the next one.
+    pub(super) fn first_unsorted(&self, rows: Range<usize>) -> Option<usize> {
+        let width = self.by.len();
+        rows.clone().step_by(BATCH_ENTRIES).find_map(|begin| {
+            let batch: Vec<usize> = (begin..rows.end).take(BATCH_ENTRIES + 1).collect();
+            let position = self.with_ranks(&batch, |ranks| {
+                let mut neighbours = ranks.chunks(width).zip(ranks.chunks(width).skip(1));
+                neighbours.position(|(one, next)| self.compare_ranks(one, next).is_gt())
+            });
+            Some(begin + position?)
         })
     }
 
-    fn keep_best<'v>(
-        &self,
-        candidates: Vec<Candidate<'v>>,
-        count: usize,
-        unique: Option<&Pointer>,
-    ) -> Vec<Candidate<'v>> {
-        let mut positions = self.sorted_positions(&candidates);
-        if let Some(unique) = unique {
-            let mut seen = HashSet::new();
-            positions.retain(|&position| {
-                let id = unique.of(&candidates[position].entry);
-                // `null` identifies no entry, just as a missing value does not.
-                id.is_none_or(|id| is_null(id) || seen.insert(canonical(id)))
-            });
+    fn keep_unique(&self, rows: &mut Vec<usize>) {
+        if !self.has_ids {
+            return;
         }
-        positions.truncate(count);
-
-        let mut candidates: Vec<_> = candidates.into_iter().map(Some).collect();
-        positions
-            .into_iter()
-            .filter_map(|position| candidates[position].take())
-            .collect()
+        let mut seen = HashSet::new();
+        rows.retain(|&row| {
+            let id = self.values.sort_value(row, self.by.len());
+            let id = id.as_deref().map(Json::valid);
+            // `null` identifies no entry, just as a missing value does not.
+            id.is_none_or(|id| is_null(id) || seen.insert(canonical(id).into_owned()))
+        });
     }
 
-    /// The positions of the candidates in this order. Equal ones keep their order.
-    fn sorted_positions(&self, candidates: &[Candidate<'_>]) -> Vec<usize> {
+    /// The rows in this order. Equal ones keep their order.
+    fn sorted(&self, rows: &[usize]) -> Vec<usize> {
         let width = self.by.len();
-        let mut keys = Vec::with_capacity(candidates.len() * width);
-        for candidate in candidates {
-            keys.extend(self.keys(&candidate.entry));
+        let mut positions: Vec<usize> = (0..rows.len()).collect();
+        self.with_ranks(rows, |ranks| {
+            let ranks_at = |position: usize| &ranks[position * width..][..width];
+            positions.sort_by(|&one, &other| self.compare_ranks(ranks_at(one), ranks_at(other)));
+        });
+        positions.into_iter().map(|position| rows[position]).collect()
+    }
+
+    /// Calls `work` with the ranks of all fields of these rows. They borrow from values that exist only meanwhile.
+    fn with_ranks<T>(&self, rows: &[usize], work: impl FnOnce(&[Rank<'_>]) -> T) -> T {
+        let mut values = Vec::with_capacity(rows.len() * self.by.len());
+        for &row in rows {
+            values.extend((0..self.by.len()).map(|field| self.values.sort_value(row, field)));
         }
-        let ranks = self.ranks(&keys);
-        let ranks_at = |position: usize| &ranks[position * width..][..width];
+        let keys: Vec<_> = values.iter().map(|value| key_of(value.as_deref())).collect();
 
-        let mut positions: Vec<usize> = (0..candidates.len()).collect();
-        positions.sort_by(|&one, &other| self.compare_ranks(ranks_at(one), ranks_at(other)));
-        positions
-    }
-
-    /// The value of an entry for each field.
-    fn keys<'v>(&self, entry: &'v RawValue) -> impl Iterator<Item = Option<Key<'v>>> {
-        self.by.iter().map(move |field| key(field.at.of(entry)?))
-    }
-
-    /// The ranks of the keys of one entry, or of several entries in a row.
-    fn ranks<'k>(&self, keys: &'k [Option<Key<'_>>]) -> Vec<Rank<'k>> {
         let mut ranks = Vec::with_capacity(keys.len());
         let fields = self.by.iter().zip(&self.columns).cycle();
         for (key, (field, column)) in keys.iter().zip(fields) {
             ranks.push(column.rank(key.as_ref(), field.texts));
         }
-        ranks
+        work(&ranks)
+    }
+
+    /// Like [`Ranking::with_ranks`] for a single value, which needs no allocation.
+    fn with_rank<T>(&self, row: usize, field: usize, work: impl FnOnce(&Rank<'_>) -> T) -> T {
+        let value = self.values.sort_value(row, field);
+        let key = key_of(value.as_deref());
+        work(&self.columns[field].rank(key.as_ref(), self.by[field].texts))
+    }
+
+    fn compare_field(&self, row: usize, field: usize, other: &Rank<'_>) -> Ordering {
+        self.with_rank(row, field, |rank| self.by[field].compare(rank, other))
+    }
+
+    fn compare_with(&self, row: usize, others: &[Rank<'_>]) -> Ordering {
+        let compare = |(field, other)| self.compare_field(row, field, other);
+        first_difference(others.iter().enumerate().map(compare))
     }
 
     fn compare_ranks(&self, one: &[Rank<'_>], other: &[Rank<'_>]) -> Ordering {
-        for (field, (one, other)) in self.by.iter().zip(one.iter().zip(other)) {
-            let ordering = field.compare(one, other);
-            if ordering.is_ne() {
-                return ordering;
-            }
-        }
-        Ordering::Equal
+        let fields = self.by.iter().zip(one.iter().zip(other));
+        first_difference(fields.map(|(field, (one, other))| field.compare(one, other)))
     }
+}
+
+fn first_difference(mut orderings: impl Iterator<Item = Ordering>) -> Ordering {
+    orderings.find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
 }
 
 /// Maximum number of entries that [`Ranking::best`] stores to find the first `count`.
@@ -321,8 +326,12 @@ pub(super) fn candidates_max(count: usize) -> usize {
     count.saturating_add(count.max(BATCH_ENTRIES))
 }
 
+fn key_of(value: Option<&str>) -> Option<Key<'_>> {
+    key(Json::valid(value?))
+}
+
 /// Reads a value. `None` for `null` and for objects, which have no order.
-fn key(value: &RawValue) -> Option<Key<'_>> {
+fn key(value: Json<'_>) -> Option<Key<'_>> {
     if let Some(number) = Decimal::of(value) {
         return Some(Key::Number(number));
     }

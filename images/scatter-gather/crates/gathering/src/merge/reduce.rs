@@ -3,18 +3,15 @@
 //! The merge must give the same result and warnings afterwards. So, for each order that is still possible, a list keeps
 //! its best entries, and two neighbours that show it to be unsorted. It also keeps its last entry.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
-
-use serde_json::value::RawValue;
 
 use super::builtin::Builtin;
 use super::group::Group;
 use super::memory::sorting_bytes;
-use super::ranking::Ranking;
+use super::rows::Rows;
 use super::topk::TopK;
 use super::total::Total;
-use crate::json::{Pointer, entries, write_list};
+use crate::json::{Json, Pointer, entries, write_list};
 use crate::omitted::Omitted;
 
 /// A response with shorter lists. Its fields replace those of the record.
@@ -67,27 +64,27 @@ fn reduce_list(
     body: &[u8],
     reserve: &mut impl FnMut(usize) -> bool,
 ) -> Option<(String, Omitted)> {
-    let (before, list, after) = topk.at.cut(serde_json::from_slice(body).ok()?)?;
+    let (before, list, after) = topk.at.cut(Json::of_body(body)?)?;
     let sent = entries(list).count();
-    if sent <= topk.needed().saturating_add(1) || !reserve(sorting_bytes(topk, list)) {
+    let columns = topk.columns();
+    if sent <= topk.needed().saturating_add(1) || !reserve(sent * Rows::row_bytes(&columns)) {
         return None;
     }
-    let mut ranking = Ranking::new(&topk.by);
-    entries(list).for_each(|entry| ranking.count(entry));
+    let rows = Rows::read(&[list], &columns).ok()?;
+    if !reserve(sorting_bytes(topk, &rows)) {
+        return None;
+    }
+    let mut ranking = topk.ranking(&rows);
+    ranking.count(rows.all());
 
     let mut positions = BTreeSet::from([sent - 1]);
     for order in ranking.possible()? {
-        let all = entries(list).map(Cow::Borrowed);
-        let best = order.best(all, topk.needed(), topk.unique.as_ref());
-        positions.extend(best.iter().map(|candidate| candidate.index));
-        if let Some(position) = order.first_unsorted(entries(list)) {
+        positions.extend(order.best(rows.all(), topk.needed()));
+        if let Some(position) = order.first_unsorted(rows.all()) {
             positions.extend([position, position + 1]);
         }
     }
-    let kept: Vec<&RawValue> = entries(list)
-        .enumerate()
-        .filter_map(|(position, entry)| positions.contains(&position).then_some(entry))
-        .collect();
+    let kept: Vec<Json<'_>> = positions.into_iter().map(|row| rows.entry(row)).collect();
 
     let entry_bytes: usize = kept.iter().map(|entry| entry.get().len() + 1).sum();
     let bytes = before.len() + 1 + entry_bytes + after.len();

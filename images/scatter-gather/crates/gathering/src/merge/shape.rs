@@ -1,10 +1,9 @@
 //! Puts a result at its pointer, within the same lists and objects as in the responses of the leaves.
 
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use super::documents::Document;
-use crate::json::{Pointer, write_list};
+use crate::json::{Json, Pointer, write_list};
 
 /// The texts before and after the only result of a document.
 pub(super) struct Shape {
@@ -43,12 +42,15 @@ impl Shape {
     }
 
     /// Builds a document that has only a list of these entries.
-    pub(super) fn list_document(&self, entries: &[&RawValue]) -> String {
-        let entry_bytes: usize = entries.iter().map(|entry| entry.get().len() + 1).sum();
+    pub(super) fn list_document<'v>(
+        &self,
+        entries: impl Iterator<Item = Json<'v>> + Clone,
+    ) -> String {
+        let entry_bytes: usize = entries.clone().map(|entry| entry.get().len() + 1).sum();
         let bytes = self.before.len() + entry_bytes + 2 + self.after.len();
         let mut text = String::with_capacity(bytes);
         text.push_str(&self.before);
-        write_list(&mut text, entries.iter().copied());
+        write_list(&mut text, entries);
         text.push_str(&self.after);
         text
     }
@@ -57,7 +59,10 @@ impl Shape {
 /// Whether the responses have a list at a place. If one has an object there, only an object can hold all results.
 fn is_list(documents: &[Document<'_>], at: &Pointer) -> bool {
     let mut has_list = false;
-    for value in documents.iter().filter_map(|(_, document)| at.of(document)) {
+    for value in documents
+        .iter()
+        .filter_map(|(_, document)| at.of(*document))
+    {
         if value.get().starts_with('{') {
             return false;
         }

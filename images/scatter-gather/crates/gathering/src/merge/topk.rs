@@ -4,17 +4,16 @@
 //! the end of the result. They do if the leaf has left out nothing, or if its list is sorted and reaches the end
 //! of the result.
 
-use std::borrow::Cow;
-
-use serde_json::value::RawValue;
+use std::ops::Range;
 
 use super::documents::{Document, lists, responses};
 use super::error::MergeError;
-use super::ranking::{Candidate, Ranking, SortField};
+use super::ranking::{Ranking, SortField};
+use super::rows::{Columns, Rows};
 use super::shape::Shape;
 use super::total::{More, Total, apparent_limit};
 use super::warning::MergeWarning;
-use crate::json::{Pointer, entries};
+use crate::json::{Json, Pointer};
 use crate::record::Record;
 
 /// The options of the merger `topk`.
@@ -57,10 +56,10 @@ pub enum Parameter {
 }
 
 /// The list of one shard.
-struct ShardList<'v> {
-    list: &'v RawValue,
-    length: usize,
-    last: Option<Candidate<'v>>,
+struct ShardList {
+    rows: Range<usize>,
+    /// The length of the list before it was reduced.
+    sent: usize,
 }
 
 impl TopK {
@@ -74,44 +73,41 @@ impl TopK {
         records: &[Record],
         warnings: &mut Vec<MergeWarning>,
     ) -> Result<String, MergeError> {
-        let mut ranking = Ranking::new(&self.by);
+        let lists: Vec<Json<'_>> = lists(documents, &self.at).collect();
+        let rows = Rows::read(&lists, &self.columns())?;
+        let mut ranking = self.ranking(&rows);
         let mut shard_lists = Vec::with_capacity(documents.len());
-        let mut index = 0;
-        for (list, record) in lists(documents, &self.at).zip(responses(records)) {
+        let mut begin = 0;
+        for (length, record) in rows.lengths.iter().zip(responses(records)) {
+            let rows = begin..begin + length;
+            begin = rows.end;
             let omitted = record.omitted.iter().find(|omitted| omitted.at == self.at);
-            if let Some(omitted) = omitted {
-                ranking.count_original(omitted);
+            match omitted {
+                Some(omitted) => ranking.count_original(omitted),
+                None => ranking.count(rows.clone()),
             }
-            let first_index = index;
-            let mut last = None;
-            for entry in entries(list) {
-                if omitted.is_none() {
-                    ranking.count(entry);
-                }
-                last = Some(Candidate {
-                    index,
-                    entry: Cow::Borrowed(entry),
-                });
-                index += 1;
-            }
-            let length = omitted.map_or(index - first_index, |omitted| omitted.sent);
-            shard_lists.push(ShardList { list, length, last });
+            let sent = omitted.map_or(*length, |omitted| omitted.sent);
+            shard_lists.push(ShardList { rows, sent });
         }
         ranking.check_pointers(self.n)?;
 
-        let all = shard_lists.iter().flat_map(|shard| entries(shard.list));
-        let best = ranking.best(all.map(Cow::Borrowed), self.needed(), self.unique.as_ref());
+        let best = ranking.best(rows.all(), self.needed());
         if self.n > 0 {
-            let end = best.get(self.needed() - 1);
+            let end = best.get(self.needed() - 1).copied();
             warnings.extend(self.missing_entries(documents, &shard_lists, &ranking, end));
         }
 
-        let chosen: Vec<&RawValue> = best
-            .iter()
-            .skip(self.offset)
-            .map(|candidate| &*candidate.entry)
-            .collect();
-        Ok(Shape::of(documents, &self.at).list_document(&chosen))
+        let chosen = best.iter().skip(self.offset).map(|&row| rows.entry(row));
+        Ok(Shape::of(documents, &self.at).list_document(chosen))
+    }
+
+    /// The values that [`TopK::ranking`] needs of each entry.
+    pub(super) fn columns(&self) -> Columns<'_> {
+        Columns::new(self.by.iter().map(|field| &field.at).chain(&self.unique))
+    }
+
+    pub(super) fn ranking<'r>(&'r self, rows: &'r Rows<'_>) -> Ranking<'r> {
+        Ranking::new(&self.by, rows).with_ids(self.unique.is_some())
     }
 
     /// Number of entries up to the end of the result.
@@ -124,22 +120,21 @@ impl TopK {
     fn missing_entries(
         &self,
         documents: &[Document<'_>],
-        shard_lists: &[ShardList<'_>],
+        shard_lists: &[ShardList],
         ranking: &Ranking<'_>,
-        end: Option<&Candidate<'_>>,
+        end: Option<usize>,
     ) -> Option<MergeWarning> {
-        let lengths: Vec<usize> = shard_lists.iter().map(|list| list.length).collect();
+        let lengths: Vec<usize> = shard_lists.iter().map(|list| list.sent).collect();
         let limit = apparent_limit(&lengths);
 
         let mut suspected = None;
         for (&(shard, document), shard_list) in documents.iter().zip(shard_lists) {
-            let sent = shard_list.length;
-            let last = shard_list.last.as_ref();
-            let reaches_end = last.zip(end).is_some_and(|(last, end)| {
-                let ordering = ranking.compare(&last.entry, &end.entry);
-                ordering.then(last.index.cmp(&end.index)).is_ge()
-            });
-            let is_sorted = ranking.is_sorted(entries(shard_list.list));
+            let sent = shard_list.sent;
+            let last = shard_list.rows.clone().next_back();
+            let reaches_end = last
+                .zip(end)
+                .is_some_and(|(last, end)| ranking.compare(last, end).then(last.cmp(&end)).is_ge());
+            let is_sorted = ranking.first_unsorted(shard_list.rows.clone()).is_none();
             if reaches_end && is_sorted {
                 continue;
             }
@@ -151,7 +146,10 @@ impl TopK {
             // A leaf that sorts in another way, such as with `null` first, has chosen other entries than the route.
             let has_other_order = sent == self.needed() && !is_sorted;
             let guess = More::suspected_if(is_short || has_other_order);
-            let more = self.total.has_more(document, &self.at, sent).unwrap_or(guess);
+            let more = self
+                .total
+                .has_more(document, &self.at, sent)
+                .unwrap_or(guess);
             let warning = || MergeWarning::MissingEntries {
                 shard,
                 at: self.at.clone(),

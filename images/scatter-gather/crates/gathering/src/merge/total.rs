@@ -2,9 +2,7 @@
 //!
 //! All names in this file are in lower case, with only their letters and digits.
 
-use serde_json::value::RawValue;
-
-use crate::json::{Pointer, is_truthy, member, members};
+use crate::json::{Json, Pointer, is_truthy, member, members};
 
 /// Smallest limit of a leaf's page size that is recognised by the lengths of the lists alone.
 const LIMIT_MIN: usize = 10;
@@ -106,7 +104,7 @@ impl Total {
     /// that.
     pub(super) fn has_more(
         &self,
-        document: &RawValue,
+        document: Json<'_>,
         list_at: &Pointer,
         sent: usize,
     ) -> Option<More> {
@@ -133,7 +131,7 @@ impl Total {
     /// Like [`Total::has_more`], but numbers under the usual names are ignored.
     pub(super) fn has_more_without_usual_numbers(
         &self,
-        document: &RawValue,
+        document: Json<'_>,
         list_at: &Pointer,
         sent: usize,
     ) -> Option<More> {
@@ -149,7 +147,11 @@ impl Total {
 
 impl More {
     pub(super) fn suspected_if(looks_truncated: bool) -> Self {
-        if looks_truncated { Self::Suspected } else { Self::No }
+        if looks_truncated {
+            Self::Suspected
+        } else {
+            Self::No
+        }
     }
 }
 
@@ -157,13 +159,13 @@ impl More {
 
 impl Claim {
     /// The strongest claim among the members of `outer` that have a usual name.
-    fn of_members(outer: &RawValue, sent: usize) -> Option<Self> {
+    fn of_members(outer: Json<'_>, sent: usize) -> Option<Self> {
         members(outer)
             .filter_map(|(name, value)| Self::of_member(&name, value, sent))
             .max()
     }
 
-    fn of_member(name: &str, value: &RawValue, sent: usize) -> Option<Self> {
+    fn of_member(name: &str, value: Json<'_>, sent: usize) -> Option<Self> {
         let mut name = name.to_ascii_lowercase();
         name.retain(|character| character.is_ascii_alphanumeric());
         let name = name.as_str();
@@ -186,7 +188,7 @@ impl Claim {
     }
 
     /// The claim of a total or a flag. `None` if the value proves nothing about a list of `sent` entries.
-    fn of(total: &RawValue, sent: usize) -> Option<Self> {
+    fn of(total: Json<'_>, sent: usize) -> Option<Self> {
         // Elasticsearch sends `{"value": 474, "relation": "eq"}`, and "gte" if it has stopped counting.
         let text = member(total, "value").unwrap_or(total).get();
         let relation = member(total, "relation");

@@ -9,7 +9,7 @@ fn record(shard: usize, body: &str) -> Record {
     Record {
         shard: ShardNumber(shard),
         status: Status::Ok,
-        json: serde_json::from_str::<&RawValue>(body).is_ok(),
+        json: crate::record::check_json(body.as_bytes()).is_ok(),
         body: body.to_owned().into(),
         took: std::time::Duration::from_micros(100 - shard as u64),
         ..Record::default()
@@ -17,7 +17,10 @@ fn record(shard: usize, body: &str) -> Record {
 }
 
 fn merged(builtin: &Builtin, bodies: &[&str]) -> Result<String, MergeError> {
-    let records: Vec<_> = (0..).zip(bodies).map(|(shard, body)| record(shard, body)).collect();
+    let records: Vec<_> = (0..)
+        .zip(bodies)
+        .map(|(shard, body)| record(shard, body))
+        .collect();
     builtin
         .merge(&records)
         .map(|it| String::from_utf8_lossy(&it.body).into_owned())

@@ -1,7 +1,7 @@
 //! A result of `group` is right, or has a warning.
 
 use super::*;
-use crate::json::list;
+use crate::json::{list, parsed};
 use crate::merge::ranking::{Order, Texts};
 use crate::shard::ShardNumber;
 
@@ -22,10 +22,10 @@ fn group(sums: &[&str]) -> Group {
 fn merge(group: &Group, responses: &[&str]) -> Result<(String, Option<MergeWarning>), MergeError> {
     let documents: Vec<Document<'_>> = ShardNumber::all(responses.len())
         .zip(responses)
-        .map(|(shard, text)| (shard, serde_json::from_str(text).unwrap()))
+        .map(|(shard, text)| (shard, parsed(text)))
         .collect();
-    for entry in entries_and_lengths(&documents, &group.at).0 {
-        group.check(entry)?;
+    for list in lists(&documents, &group.at) {
+        group.check(list)?;
     }
     let mut warnings = Vec::new();
     let result = group.merge(&documents, &mut warnings)?;
@@ -60,7 +60,9 @@ fn copied_fields_of_any_type_that_differ_fail_the_merge() {
         let result = merge(&group(&["/n", "/a~1b/0"]), &[&text]);
 
         let error = result.err().map(|error| error.to_string());
-        let column = error.as_deref().and_then(|it| it.split_once("differ at ")?.1.split(';').next());
+        let column = error
+            .as_deref()
+            .and_then(|it| it.split_once("differ at ")?.1.split(';').next());
         assert_eq!(column, expected, "{text}");
     }
 }
@@ -107,7 +109,7 @@ fn the_highest_value_follows_the_type_of_its_column() {
     ] {
         let mut group = group(&[]);
         group.extremes = vec![SortField::new(at("/v"), Order::Descending, texts)];
-        let values = list(serde_json::from_str(values).unwrap()).unwrap();
+        let values = list(parsed(values)).unwrap();
         let response = |value: &str| format!(r#"[{{"k":1,"v":{value}}}]"#);
         let responses: Vec<String> = values.iter().map(|value| response(value.get())).collect();
         let responses: Vec<&str> = responses.iter().map(String::as_str).collect();
@@ -141,7 +143,7 @@ fn values_that_cannot_be_merged_are_errors() {
         (r#""sum":1,"count":1"#, "at /min: found nothing"),
         (r#""sum":1,"count":1,"min":{}"#, "at /min: found an object"),
         (
-            r#""sum":1,"count":1,"min":1,"avg":1"#,
+            r#""sum":1,"count":1,"min":1,"rank":1,"avg":1"#,
             "cannot write the result to /avg/all",
         ),
         (r#""sum":1,"count":1,"min":1"#, "to sort by at /rank"),

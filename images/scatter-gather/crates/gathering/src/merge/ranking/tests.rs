@@ -1,21 +1,21 @@
 //! The order of values of each type.
 
 use super::*;
-use crate::json::list;
+use crate::json::{list, parsed};
 
-fn ranking<'f>(entries: &[&RawValue], by: &'f [SortField]) -> Ranking<'f> {
-    let mut ranking = Ranking::new(by);
-    for entry in entries {
-        ranking.count(entry);
+impl SortValues for Vec<Json<'_>> {
+    fn sort_value(&self, row: usize, _: usize) -> Option<Cow<'_, str>> {
+        Some(self[row].get().into())
     }
-    ranking
 }
 
-fn sorted<'v>(entries: &[&'v RawValue], by: &Pointer, order: Order) -> Vec<&'v RawValue> {
+fn sorted<'v>(entries: &[Json<'v>], by: &Pointer, order: Order) -> Vec<Json<'v>> {
     let by = [SortField::new(by.clone(), order, Texts::ByMajority)];
-    let borrowed = entries.iter().copied().map(Cow::Borrowed);
-    let best = ranking(entries, &by).best(borrowed, usize::MAX, None);
-    best.iter().map(|it| entries[it.index]).collect()
+    let entries = entries.to_vec();
+    let mut ranking = Ranking::new(&by, &entries);
+    ranking.count(0..entries.len());
+    let best = ranking.best(0..entries.len(), usize::MAX);
+    best.into_iter().map(|row| entries[row]).collect()
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn values_are_sorted_by_meaning_and_not_by_spelling() {
         ),
         (r#"[null,1,{},3,true]"#, r#"[3,1,null,{},true]"#),
     ] {
-        let list: &RawValue = serde_json::from_str(values).unwrap();
+        let list: Json<'_> = parsed(values);
         let entries = crate::json::list(list).unwrap();
         let top = Pointer::default();
         let falling = sorted(&entries, &top, Order::Descending);
@@ -55,7 +55,7 @@ fn values_are_sorted_by_meaning_and_not_by_spelling() {
 }
 
 fn sorted_text(values: &str, order: Order) -> String {
-    let entries = list(serde_json::from_str(values).unwrap()).unwrap();
+    let entries = list(parsed(values)).unwrap();
     crate::json::joined(&sorted(&entries, &Pointer::default(), order))
 }
 
@@ -107,8 +107,8 @@ fn timestamps_lists_and_booleans_have_their_own_order() {
 fn the_order_of_mixed_values_is_total() {
     let values =
         r#"[1,"2","10","b","",true,null,{},[],[1],[1,null],[1,"a"],[null],[[2]],["2026-01-01"]]"#;
-    let entries = list(serde_json::from_str(values).unwrap()).unwrap();
-    let keys: Vec<_> = entries.iter().copied().map(key).collect();
+    let entries = list(parsed(values)).unwrap();
+    let rows = 0..entries.len();
 
     for (order, nulls, texts) in [
         (Order::Ascending, Nulls::Last, Texts::ByMajority),
@@ -118,14 +118,15 @@ fn the_order_of_mixed_values_is_total() {
     ] {
         let mut field = SortField::new(Pointer::default(), order, texts);
         field.nulls = nulls;
-        let ranks = ranking(&entries, std::slice::from_ref(&field)).ranks(&keys);
-        for one in &ranks {
-            for other in &ranks {
-                let ordering = field.compare(one, other);
-                assert_eq!(ordering, field.compare(other, one).reverse());
-                for third in &ranks {
-                    if field.compare(other, third) == ordering {
-                        assert_eq!(field.compare(one, third), ordering);
+        let mut ranking = Ranking::new(std::slice::from_ref(&field), &entries);
+        ranking.count(rows.clone());
+        for one in rows.clone() {
+            for other in rows.clone() {
+                let ordering = ranking.compare(one, other);
+                assert_eq!(ordering, ranking.compare(other, one).reverse());
+                for third in rows.clone() {
+                    if ranking.compare(other, third) == ordering {
+                        assert_eq!(ranking.compare(one, third), ordering);
                     }
                 }
             }

@@ -41,7 +41,7 @@ fn merge(topk: &TopK, responses: &[Value]) -> (Value, bool) {
         ..Record::default()
     };
     let records: Vec<Record> = responses.iter().enumerate().map(record).collect();
-    let documents = documents(&records).unwrap();
+    let documents = documents(&records);
     let mut warnings = Vec::new();
     let result = topk.merge(&documents, &records, &mut warnings).unwrap();
     (serde_json::from_str(&result).unwrap(), !warnings.is_empty())
