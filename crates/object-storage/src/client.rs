@@ -62,6 +62,12 @@ impl S3Headers {
         self.client(headers)
     }
 
+    /// A client that deletes up to 1,000 objects with one request. Some stores refuse such requests.
+    pub(crate) fn client_for_bulk_deletion(&self) -> Result<AmazonS3> {
+        let builder = self.builder.clone().with_disable_bulk_delete(false);
+        builder.with_client_options(self.options.clone()).build()
+    }
+
     /// A client that sends these headers with each request.
     pub(crate) fn client(&self, headers: HeaderMap) -> Result<AmazonS3> {
         let options = self.options.clone().with_default_headers(headers);

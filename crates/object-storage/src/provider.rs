@@ -270,7 +270,7 @@ fn s3(config: &StoreConfig, service: Service) -> Result<Client> {
     let builder = builder
         .with_bucket_name(bucket)
         .with_virtual_hosted_style_request(address.is_virtual_hosted)
-        // Some stores cannot delete several objects with one request, and no caller does that.
+        // Some stores cannot delete several objects with one request, so a single object is deleted in the plain way.
         .with_disable_bulk_delete(true)
         .with_retry(no_retries())
         .with_http_connector(service);

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::Stream;
 use futures_util::stream::BoxStream;
 use object_store::path::Path;
 use object_store::{
@@ -131,7 +132,16 @@ impl ObjectStore for Uploader {
         &self,
         paths: BoxStream<'static, Result<Path>>,
     ) -> BoxStream<'static, Result<Path>> {
-        self.client().store.delete_stream(paths)
+        let client = self.client();
+        let is_bulk = paths.size_hint().0 > 1;
+        match client
+            .s3
+            .filter(|_| is_bulk)
+            .map(|s3| s3.client_for_bulk_deletion())
+        {
+            Some(Ok(bulk)) => bulk.delete_stream(paths),
+            _ => client.store.delete_stream(paths),
+        }
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {

@@ -7,10 +7,9 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use anyhow::Result;
-use futures_util::{StreamExt, TryStreamExt, stream};
 use management::Progress;
 use serde_json::json;
-use tailing::archive::{REQUESTS, Saved};
+use tailing::archive::Saved;
 
 use super::read::timestamp;
 use super::walk::{Need, Opened, Piece, Walk};
@@ -59,19 +58,22 @@ impl StoreCommand<'_> {
             "deleting"
         };
         walk.for_each_batch(async |batch| {
-            for piece in batch.iter().flat_map(|section| &section.pieces) {
+            let pieces: Vec<&Piece> = batch.iter().flat_map(|section| &section.pieces).collect();
+            let earlier_generations = generations;
+            for piece in &pieces {
                 let stream = &piece.saved.seal.origin.stream;
                 if streams.insert(stream.clone()) {
                     print_note(&format!("{verb} old logs of the stream {stream:?}"));
                 }
-                if !args.dry_run {
-                    self.delete(piece).await?;
-                    progress.step(piece.is_last().into());
-                } else if piece.is_last() {
+                if args.dry_run && piece.is_last() {
                     self.print_expired(&piece.saved)?;
                 }
                 objects += piece.saved.objects.len() as u64;
                 generations += u64::from(piece.is_last());
+            }
+            if !args.dry_run {
+                self.delete(&pieces).await?;
+                progress.step((generations - earlier_generations) as usize);
             }
             Ok(())
         })
@@ -84,21 +86,15 @@ impl StoreCommand<'_> {
         Ok(false)
     }
 
-    async fn delete(&self, piece: &Piece) -> Result<()> {
-        let deletions =
-            stream::iter(&piece.saved.objects).map(|it| self.store.delete(&it.listed.key));
-        deletions
-            .buffer_unordered(REQUESTS)
-            .try_collect::<()>()
-            .await?;
+    async fn delete(&self, pieces: &[&Piece]) -> Result<()> {
+        let objects = pieces.iter().flat_map(|piece| &piece.saved.objects);
+        let keys: Vec<&str> = objects.map(|object| object.listed.key.as_str()).collect();
+        self.store.delete_all(&keys).await?;
 
-        // The seal is deleted last. If the command is interrupted, the seal still shows how many objects are missing.
-        if piece.is_last() {
-            for key in &piece.saved.seal_keys {
-                self.store.delete(key).await?;
-            }
-        }
-        Ok(())
+        // Seals are deleted last. If the command is interrupted, a seal still shows how many objects are missing.
+        let ended = pieces.iter().filter(|piece| piece.is_last());
+        let seals: Vec<&str> = ended.flat_map(|piece| &piece.saved.seal_keys).map(String::as_str).collect();
+        Ok(self.store.delete_all(&seals).await?)
     }
 
     fn print_expired(&self, saved: &Saved) -> io::Result<()> {

@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use object_storage::{Counters, Problem, ProblemKind, StoreConfig};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
 use parking_lot::Mutex;
+use tailing::archive::REQUESTS;
 use tailing::object::{LABEL_BYTES_MAX, Label};
 use tailing::store::pause::Pause;
 use tailing::store::{Failure, Fencing, Listed, Reader, Store, Stored};
@@ -202,6 +203,21 @@ impl Remote {
         let delete = async || self.inner.delete(&path(key)?).await;
         let request = async || found(key, delete().await, self.permissions.delete);
         self.with_retries(request).await.map(drop)
+    }
+
+    /// Deletes objects in any order, with few requests if the store allows that.
+    ///
+    /// # Errors
+    /// The store does not respond, or refuses to delete one of them.
+    pub(crate) async fn delete_all(&self, keys: &[&str]) -> Result<(), Failure> {
+        let paths: Vec<_> = keys.iter().map(|key| path(key)).collect();
+        let in_bulk = self.inner.delete_stream(stream::iter(paths).boxed());
+        if in_bulk.try_for_each(async |_| Ok(())).await.is_ok() {
+            return Ok(());
+        }
+        // Single requests work with every store, are retried, and show which object is refused.
+        let deletions = stream::iter(keys).map(|key| self.delete(key));
+        deletions.buffer_unordered(REQUESTS).try_collect().await
     }
 
     /// Returns the length of an object, or `None` if the key does not exist.

@@ -176,7 +176,7 @@ fn a_store_that_starts_later_is_tested_then() {
 
 /// Some stores cannot delete several objects with one request.
 #[test]
-fn objects_are_deleted_one_by_one() {
+fn objects_are_deleted_one_by_one_if_bulk_requests_fail() {
     let dir = tempfile::tempdir().unwrap();
     let Some((_store, port)) = seaweed::share(dir.path()) else {
         return;
