@@ -11,6 +11,7 @@ mod margins;
 mod meter;
 mod prune;
 mod read;
+mod recent_dirs;
 mod request;
 mod restore;
 mod select;

@@ -2,6 +2,7 @@
 
 mod description;
 mod json;
+mod known;
 mod line_format;
 mod mismatch;
 mod moment;
@@ -24,6 +25,7 @@ use jiff::{SignedDuration, Timestamp};
 use crate::container;
 pub(crate) use description::{Description, Descriptions};
 use json::JsonTime;
+use known::{KnownMinute, KnownMinutes, Recognition};
 pub(crate) use line_format::LineFormat;
 use mismatch::Mismatch;
 pub(crate) use moment::TimeArg;
@@ -122,6 +124,9 @@ pub(crate) struct LineTimes {
     lacks_zone: bool,
     /// Whether a date at the position of the timestamps was ignored, because it goes far back.
     has_doubtful_dates: bool,
+    known: KnownMinutes,
+    /// The minute of the last line that was parsed, and whether it was added to `known`.
+    parsed_minute: (i64, bool),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -168,6 +173,8 @@ impl LineTimes {
             has_journal_entries: false,
             lacks_zone: false,
             has_doubtful_dates: false,
+            known: KnownMinutes::default(),
+            parsed_minute: (0, false),
         }
     }
 
@@ -202,7 +209,7 @@ impl LineTimes {
         content: impl Read,
         written: Timestamp,
     ) -> io::Result<bool> {
-        self.written = written;
+        self.set_written(written);
         let mut content = BufReader::new(content);
         let mut first_lines = Vec::new();
         let mut line = Vec::new();
@@ -261,7 +268,7 @@ impl LineTimes {
         content: impl Read,
         written: Timestamp,
     ) -> io::Result<Option<RangeInclusive<Timestamp>>> {
-        self.written = written;
+        self.set_written(written);
         let mut content = BufReader::new(content);
         let mut line = Vec::new();
         let mut earliest = Timestamp::MAX;
@@ -333,6 +340,65 @@ impl LineTimes {
 
     /// Returns the time in the line itself, without falling back to earlier lines.
     fn own_time(&mut self, line: &[u8]) -> Option<Timestamp> {
+        let is_detected = self.format == TimeFormat::Auto && self.line_format.is_none();
+        if !is_detected || self.has_journal_entries || line.starts_with(JOURNAL_ENTRY) {
+            return self.parse(line);
+        }
+
+        self.twice = None;
+        match self.known.recognise(line, line.len()) {
+            Recognition::Untimed => return None,
+            Recognition::Own(sighting) if let Some(time) = sighting.time(line) => {
+                self.lacks_zone |= !sighting.minute.has_zone;
+                if !line.starts_with(b"{") {
+                    self.last_position = Position::Usual;
+                }
+                return Some(time);
+            }
+            _ => {}
+        }
+        let time = self.parse(line)?;
+        self.learn(line, time);
+        Some(time)
+    }
+
+    /// Remembers how a minute is spelt once a second line has it, so that a quiet log is not parsed twice.
+    fn learn(&mut self, line: &[u8], time: Timestamp) {
+        let minute = time.as_second().div_euclid(60);
+        let (previous, is_learnt) = self.parsed_minute;
+        self.parsed_minute = (minute, minute == previous);
+        // Near that limit, a later second without a year could belong to the year before.
+        let is_settled = latest(self.written).duration_since(time) > SignedDuration::from_mins(1);
+        if minute == previous
+            && !is_learnt
+            && is_settled
+            && let Some(minute) = self.minute_of(line, time)
+        {
+            self.known.add(minute);
+        }
+    }
+
+    /// Finds how a line spells its own time. `None` if that spelling has two meanings.
+    fn minute_of(&self, line: &[u8], time: Timestamp) -> Option<KnownMinute> {
+        let line = &line[container::time_offset(line)..];
+        KnownMinute::of_epoch(line, time).or_else(|| {
+            let stamp = stamps(line)
+                .find(|stamp| stamp.resolve(&self.context()) == Some(time))
+                .filter(|stamp| stamp.twice(time, &self.zone).is_none())?;
+            KnownMinute::of_clock(line, &stamp, time)
+        })
+    }
+
+    /// Forgets the known minutes if the time of the last write changes, because it decides a missing year.
+    fn set_written(&mut self, written: Timestamp) {
+        if std::mem::replace(&mut self.written, written) != written {
+            self.known = KnownMinutes::default();
+            self.parsed_minute = (0, false);
+        }
+    }
+
+    /// Like [`LineTimes::own_time`], without the help of earlier lines.
+    fn parse(&mut self, line: &[u8]) -> Option<Timestamp> {
         self.twice = None;
         // In a line of a container runtime, all dates but the runtime's own are a part of the message.
         if let Some(time) = container::time(line) {
@@ -414,14 +480,18 @@ impl LineTimes {
 
     fn resolve(&mut self, stamp: &Stamp) -> Option<Timestamp> {
         self.lacks_zone |= !stamp.has_zone();
-        let time = stamp.resolve(&Context {
+        let time = stamp.resolve(&self.context())?;
+        self.twice = stamp.twice(time, &self.zone);
+        Some(time)
+    }
+
+    fn context(&self) -> Context<'_> {
+        Context {
             zone: &self.zone,
             is_zone_described: self.is_zone_described,
             latest: self.written,
             previous: self.last,
-        })?;
-        self.twice = stamp.twice(time, &self.zone);
-        Some(time)
+        }
     }
 }
 

@@ -27,7 +27,7 @@ impl StoreCommand<'_> {
         let request = Request::for_cat(args, self.config)?;
         let owners = self.owners(&args.owner)?;
         let walk = self
-            .walk_window(self.listed_of(&owners).await?, &request)
+            .walk_window(self.listed_for(&request, &owners).await?, &request)
             .await?;
 
         let keys = KeyPattern::new(&self.config.store.prefix);

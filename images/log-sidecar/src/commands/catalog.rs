@@ -60,10 +60,10 @@ struct Pending {
 // === impl Catalog ===
 
 impl Catalog {
-    /// Lists the keys below `dir`. `is_wanted` gets the generation of each, and its offset unless it is a seal.
+    /// Lists the keys below these directories. `is_wanted` gets the generation of each, and its offset unless it is a seal.
     pub(super) async fn list(
         store: &Remote,
-        dir: &str,
+        dirs: &[String],
         limits: Limits,
         is_wanted: impl Fn(&GenerationKey, Option<u64>) -> bool,
     ) -> Result<Self, Failure> {
@@ -74,7 +74,7 @@ impl Catalog {
                 builder.add(key, start, &listed);
             }
         };
-        Ok(store.fold(dir, &Builder::new(limits), add).await?.finish())
+        Ok(store.fold(dirs, &Builder::new(limits), add).await?.finish())
     }
 
     pub(super) fn positions(&self) -> impl Iterator<Item = Position> {

@@ -18,7 +18,7 @@ use super::read::{Part, take_objects};
 use super::request::Request;
 use super::walk::Walk;
 use super::{StoreCommand, print_note};
-use crate::config::args::{ExportArgs, RestoreArgs};
+use crate::config::args::{ExportArgs, OwnerArgs, RestoreArgs};
 use crate::owner::Owner;
 
 /// The format of the files that `export` writes.
@@ -45,7 +45,9 @@ impl StoreCommand<'_> {
     /// Writes each file with the lines that `cat` prints of it.
     pub(super) async fn restore(&self, args: &RestoreArgs) -> Result<bool> {
         let request = Request::by_time(&args.time, self.config)?;
-        let walk = self.walk_window(self.listed().await?, &request).await?;
+        let everyone = OwnerArgs::default();
+        let selection = self.listed_for(&request, &self.owners(&everyone)?).await?;
+        let walk = self.walk_window(selection, &request).await?;
         let dir = &args.dir;
         create_output_dir(dir)?;
         self.refuse_existing(&walk, &request, dir).await?;
@@ -117,7 +119,9 @@ impl StoreCommand<'_> {
     /// Writes each object that has a wanted line. It stays whole, because the name of its file has its offset.
     pub(super) async fn export(&self, args: &ExportArgs) -> Result<bool> {
         let request = Request::by_time(&args.time, self.config)?;
-        let walk = self.walk_window(self.listed().await?, &request).await?;
+        let everyone = OwnerArgs::default();
+        let selection = self.listed_for(&request, &self.owners(&everyone)?).await?;
+        let walk = self.walk_window(selection, &request).await?;
         let dir = &args.dir;
         create_output_dir(dir)?;
         let format = if args.gzip {

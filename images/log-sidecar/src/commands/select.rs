@@ -5,15 +5,19 @@ use std::collections::{BTreeSet, HashSet};
 use std::hash::{BuildHasher, RandomState};
 
 use anyhow::Result;
+use jiff::Timestamp;
 use management::ConfigError;
 use management::settings::Location;
 use tailing::archive::GenerationKey;
 
 use super::catalog::{Catalog, Position};
 use super::limits::Limits;
+use super::margins::earliest_upload;
 use super::meter::Meter;
+use super::request::Request;
 use super::streams::one_of_nearest;
-use super::{StoreCommand, print_note};
+use super::{StoreCommand, print_note, recent_dirs};
+use crate::config::DateFrom;
 use crate::config::args::OwnerArgs;
 use crate::owner::{Owner, Templates, certain_names};
 use crate::pattern::NamePattern;
@@ -39,6 +43,29 @@ struct Filter<'a> {
 impl StoreCommand<'_> {
     /// Lists the generations of the streams that `--stream` names, or of all streams.
     pub(super) async fn listed(&self) -> Result<Selection> {
+        self.listed_in(&[self.config.store.root().to_owned()]).await
+    }
+
+    /// Like [`StoreCommand::listed_of`], but may leave out generations from before the window of a request.
+    pub(super) async fn listed_for(&self, request: &Request<'_>, owners: &Owners<'_>) -> Result<Selection> {
+        // With `date-from: lines`, a line without a timestamp stays with the line before it, however old that is.
+        let may_skip = request.since > Timestamp::MIN
+            && request.line_times().is_some()
+            && self.config.date_from == DateFrom::Upload;
+        if may_skip {
+            let store = &self.config.store;
+            let dirs = recent_dirs::since(&self.store, store.root(), &store.prefix, earliest_upload(request)).await;
+            let selection = self.listed_in(&dirs).await;
+            match selection.and_then(|selection| self.of_owners(selection, owners)) {
+                // A stream or pod that has only older logs is not misspelt.
+                Err(error) if error.is::<ConfigError>() => {}
+                result => return result,
+            }
+        }
+        self.listed_of(owners).await
+    }
+
+    async fn listed_in(&self, dirs: &[String]) -> Result<Selection> {
         let meter = Meter::new("objects listed");
         let all_streams = RefCell::new(BTreeSet::new());
         let is_wanted = |key: &GenerationKey, _| {
@@ -51,7 +78,7 @@ impl StoreCommand<'_> {
         };
         let catalog = Catalog::list(
             &self.store,
-            self.config.store.root(),
+            dirs,
             Limits::new(),
             is_wanted,
         )
@@ -70,7 +97,10 @@ impl StoreCommand<'_> {
 
     /// Finds the logs of the wanted owners by the list of the store, so no object of other logs is downloaded.
     pub(super) async fn listed_of(&self, owners: &Owners<'_>) -> Result<Selection> {
-        let mut selection = self.listed().await?;
+        self.of_owners(self.listed().await?, owners)
+    }
+
+    fn of_owners(&self, mut selection: Selection, owners: &Owners<'_>) -> Result<Selection> {
         if !owners.filters.is_empty() {
             report_foreign_prefixes(&selection, &owners.templates);
         }

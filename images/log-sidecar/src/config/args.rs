@@ -90,7 +90,7 @@ pub(crate) struct CommonArgs {
 }
 
 /// The flags that select logs by the names in their prefixes.
-#[derive(clap::Args, Debug)]
+#[derive(clap::Args, Debug, Default)]
 #[group(skip)]
 pub(crate) struct OwnerArgs {
     /// Use only the logs of this namespace: a name, or a pattern such as 'web-*'

@@ -33,6 +33,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Objects are sent in pieces of this size, so that a slow upload can be distinguished from an unresponsive store.
 const PIECE_BYTES: usize = 64 * 1024;
 
+/// Each listing has a page of keys in memory.
+const LISTINGS_AT_ONCE: usize = 8;
+
 /// A store as configured.
 pub(crate) struct Remote {
     inner: Arc<dyn ObjectStore>,
@@ -250,15 +253,17 @@ impl Remote {
         Ok(objects)
     }
 
-    /// Adds each object below a prefix to `empty`, and keeps only one page of the listing in memory.
+    /// Adds each object below these directories to `empty`, in any order, and keeps only a few pages in memory.
     pub(crate) async fn fold<T: Clone>(
         &self,
-        prefix: &str,
+        dirs: &[String],
         empty: &T,
         add: impl Fn(&mut T, Listed),
     ) -> Result<T, Failure> {
         let list = async || {
-            let mut objects = self.inner.list(Some(&path(prefix)?));
+            let dirs: Vec<Path> = dirs.iter().map(|dir| path(dir)).collect::<Result<_, _>>()?;
+            let mut objects = stream::iter(dirs)
+                .flat_map_unordered(LISTINGS_AT_ONCE, |dir| self.inner.list(Some(&dir)));
             let mut result = empty.clone();
             while let Some(meta) = objects.try_next().await? {
                 add(&mut result, listed(&meta));

@@ -1,6 +1,6 @@
 //! Notices that a log has changed its layout, so that its `time-format` matches no more lines.
 
-use super::records::{has_timestamp, is_of_trace};
+use super::records::{RecordStarts, is_of_trace};
 
 /// A message may quote this many lines with timestamps of another format.
 const DATED_LINES_MAX: usize = 2;
@@ -23,7 +23,7 @@ impl Mismatch {
             *self = Self::default();
         } else if !is_of_trace(line) {
             self.lines += 1;
-            self.dated_lines += usize::from(has_timestamp(None, line));
+            self.dated_lines += usize::from(RecordStarts::default().has_timestamp(None, line));
         }
     }
 

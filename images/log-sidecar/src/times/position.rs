@@ -94,6 +94,9 @@ pub(super) fn is_plainly_usual(before: &[u8], is_common_format: bool) -> bool {
     if is_common_format && before.ends_with(b" [") {
         return memchr(b'"', before).is_none();
     }
+    if LINE_START.is_match(before) {
+        return true;
+    }
     let before = before.strip_suffix(b"\"").unwrap_or(before);
     let name = before.rsplit(|byte| *byte == b' ').next();
     matches!(name, Some(b"ts=" | b"time=")) && memchr(b'"', before).is_none()

@@ -2,6 +2,9 @@
 //!
 //! A record is a line with a timestamp, and the lines up to the next one. A date in a stack trace is no timestamp.
 
+use jiff::Timestamp;
+
+use super::known::{KnownMinute, KnownMinutes, Recognition};
 use super::position::Position;
 use super::{LineFormat, own_stamp};
 
@@ -14,14 +17,36 @@ const LINKS: [&[u8]; 3] = [
     b"The above exception was",
 ];
 
-/// Whether a line has a timestamp of its own.
-pub(crate) fn has_timestamp(format: Option<&LineFormat>, line: &[u8]) -> bool {
-    match format {
-        Some(format) => format.stamp(line).is_some(),
-        None => {
-            line.starts_with(b"{\"")
-                || !is_of_trace(line) && own_stamp(line.trim_ascii_start()).is_some()
+/// Finds the lines of one file that have a timestamp of their own.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RecordStarts(KnownMinutes);
+
+impl RecordStarts {
+    pub(crate) fn has_timestamp(&mut self, format: Option<&LineFormat>, line: &[u8]) -> bool {
+        if let Some(format) = format {
+            return format.stamp(line).is_some();
         }
+        if line.starts_with(b"{\"") {
+            return true;
+        }
+        match self.0.recognise(line, line.len()) {
+            Recognition::Untimed => return false,
+            Recognition::Own(sighting) if sighting.time(line).is_some() => return true,
+            _ => {}
+        }
+
+        let text = line.trim_ascii_start();
+        let Some((stamp, position)) = own_stamp(text).filter(|_| !is_of_trace(line)) else {
+            return false;
+        };
+        // Only the spelling matters here, so any time will do.
+        if position == Position::Usual
+            && let Some(minute) =
+                KnownMinute::of_clock(text, &stamp, Timestamp::UNIX_EPOCH + stamp.after_minute())
+        {
+            self.0.add(minute);
+        }
+        true
     }
 }
 

@@ -3,10 +3,6 @@
 //! The span contains every time that `cat --times auto` can read in a line. Parsing a line costs several times as much
 //! as saving it, so a line is only parsed if it may name a minute that no earlier line has named.
 
-mod candidate;
-mod template;
-
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -15,16 +11,12 @@ use memchr::memchr_iter;
 use tailing::timeline::{FormatId, LogName, Span, SpanReader, SpanReaders, WallSeconds};
 use timestamps::WallNs;
 
-use super::stamp::stamps;
-use super::{Descriptions, JOURNAL_ENTRY, LineFormat, LineTimes, TimeFormat, json, position};
+use super::known::Recognition;
+use super::{Descriptions, JOURNAL_ENTRY, LineFormat, LineTimes, TimeFormat};
 use crate::container;
-use candidate::{Candidate, Minute};
-use template::{Anchor, Templates};
 
-/// How much two timestamps differ at most if one [`Minute`] matches both.
+/// How much two timestamps differ at most if one known minute matches both.
 const PRECISION: Duration = Duration::from_secs(101);
-/// Number of minutes that are remembered. Several writers, or slow requests, mix their lines.
-const MINUTES_MAX: usize = 4;
 /// Lines of an object that may be parsed without finding a later minute. After that, its span is unknown.
 const PARSED_LINES_MIN: usize = 1000;
 /// One more line may be parsed for this many bytes, which limits the parser's share of the CPU time.
@@ -33,11 +25,9 @@ const BYTES_PER_PARSED_LINE: usize = 8192;
 const LINE_BYTES_MAX: usize = 1024 * 1024;
 
 struct Reader {
+    /// It knows only minutes that `span` contains.
     times: LineTimes,
     span: Option<Span>,
-    /// Minutes that `span` contains, the most recent one first.
-    minutes: VecDeque<Minute>,
-    templates: Templates,
     /// With `time-format`: the last parsed line, up to its minute.
     known_beginning: Option<Vec<u8>>,
     /// The beginning of a line whose end is in the next piece.
@@ -67,8 +57,6 @@ fn span_reader(format: Option<LineFormat>, modified_at: WallNs) -> Box<dyn SpanR
     Box::new(Reader {
         times,
         span: None,
-        minutes: VecDeque::new(),
-        templates: Templates::default(),
         known_beginning: None,
         line: Vec::new(),
         read_bytes: 0,
@@ -96,7 +84,10 @@ impl Reader {
             return self.take_described(line);
         }
         let is_covered = !line.starts_with(JOURNAL_ENTRY)
-            && (self.templates.matches(text, Anchor::of(line)) || self.search(line));
+            && !matches!(
+                self.times.known.recognise(text, length),
+                Recognition::Unknown
+            );
         if !is_covered {
             self.parse(line);
         }
@@ -138,63 +129,21 @@ impl Reader {
         own.latest > span.latest
     }
 
-    /// Returns whether the line has no timestamp, or one of a known minute. Such a line becomes a template.
-    #[inline(never)]
-    fn search(&mut self, line: &[u8]) -> bool {
-        let is_json = line.starts_with(b"{");
-        let mut offset = container::time_offset(line);
-        while let Some(candidate) = Candidate::find(line, offset) {
-            let Some((minute, stamp)) = self
-                .minutes
-                .iter()
-                .find_map(|minute| Some((minute, minute.at(line, candidate)?)))
-            else {
-                return false;
-            };
-            let before = &line[..stamp.start];
-            let is_own = if is_json {
-                json::ends_with_usual_name(before)
-            } else {
-                position::is_plainly_usual(before, candidate.is_after_year(line))
-            };
-            if is_own {
-                self.templates.add(line, stamp, minute);
-                return true;
-            }
-            offset = stamp.end;
-        }
-        // JSON may spell a time with escapes or an exponent.
-        !is_json || offset > 0
-    }
-
     fn parse(&mut self, line: &[u8]) {
         // A reader may begin at any object, so earlier lines must not rule out a timestamp.
         self.times.begin_file();
-        let Some(time) = self.times.own_time(line) else {
+        let Some(time) = self.times.parse(line) else {
             self.parsed_lines += 1;
             return;
         };
         let is_later = self.widen(time);
         self.parsed_lines += usize::from(!is_later);
 
-        if let Some(minute) = self.minute_of(line, time)
-            && !self.minutes.contains(&minute)
+        if let Some(minute) = self.times.minute_of(line, time)
+            && minute.start.has_zone != self.times.lacks_zone()
         {
-            self.minutes.truncate(MINUTES_MAX - 1);
-            self.minutes.push_front(minute);
+            self.times.known.add(minute);
         }
-    }
-
-    /// Finds how a line spells its own time.
-    fn minute_of(&mut self, line: &[u8], time: Timestamp) -> Option<Minute> {
-        let has_zone = !self.times.lacks_zone();
-        let line = &line[container::time_offset(line)..];
-        Minute::of_epoch(line, time).or_else(|| {
-            let stamp = stamps(line).find(|stamp| {
-                stamp.has_zone() == has_zone && self.times.resolve(stamp) == Some(time)
-            })?;
-            Minute::of_clock(line, &stamp)
-        })
     }
 }
 

@@ -215,6 +215,25 @@ fn usual_offset(name: &[u8]) -> Option<Offset> {
     Some(Offset::constant(*hours))
 }
 
+/// Whether the text after a time may be a part of the timestamp: a zone, an offset or the half of the day.
+pub(super) fn may_continue_with(text: &[u8]) -> bool {
+    let text = text.strip_prefix(b" ").unwrap_or(text);
+    match text {
+        [b'+' | b'-', b'0'..=b'9', ..]
+        | [b'A' | b'a' | b'P' | b'p', b'M' | b'm', ..]
+        | [0xe2, 0x80, 0xaf, ..] => true,
+        [b'A'..=b'Z' | b'z', ..] => {
+            let (word, rest) = text.split_at(
+                text.iter()
+                    .take_while(|byte| byte.is_ascii_alphabetic())
+                    .count(),
+            );
+            rest.starts_with(b"/") || usual_offset(word).is_some()
+        }
+        _ => false,
+    }
+}
+
 pub(super) fn read(text: &[u8], found: &Captures<'_>) -> Option<Stamp> {
     let whole = found.get(0)?;
     let (format, time) = match found.name("epoch") {
@@ -348,6 +367,16 @@ impl Stamp {
         match &self.time {
             Written::Instant(_) => true,
             Written::Clock { zone, .. } => zone.is_some(),
+        }
+    }
+
+    /// The seconds of a time of day, with their fraction.
+    pub(super) fn after_minute(&self) -> SignedDuration {
+        match &self.time {
+            Written::Instant(_) => SignedDuration::ZERO,
+            Written::Clock { time, .. } => {
+                SignedDuration::new(time.second().into(), time.subsec_nanosecond())
+            }
         }
     }
 

@@ -437,3 +437,38 @@ fn a_rotation_with_a_unix_time_is_found_in_the_stream_of_its_log() {
         assert_eq!(rig.text_by_prefix().len(), 1);
     }
 }
+
+#[test]
+fn a_recent_search_lists_no_old_day_but_finds_the_logs_of_earlier_urls() {
+    let store = Store::start();
+    let retired = rig(&store, DATED, false);
+    retired.write("app.log", "a line of long ago\n");
+    retired.drain();
+    store.bucket().grow_old_by(DATED, 3..=140);
+    store.bucket().has_recent_uploads = true;
+
+    let now = jiff::Timestamp::now();
+    let mut expected = String::new();
+    // The names of the last two look like old days, or like parts of them.
+    for prefix in [
+        DATED,
+        "logs",
+        "logs/{date}/{hour}",
+        "logs/dt=2020",
+        "logs/2020-01-01",
+    ] {
+        let line = format!("{now} below {prefix}\n");
+        let writer = rig(&store, prefix, false);
+        writer.write("app.log", &line);
+        writer.drain();
+        expected += &line;
+    }
+
+    store.take_counts();
+    let output = rig(&store, DATED, false).run(&["cat", "--since", "1h"]);
+    assert!(output.status.success(), "{output:?}");
+    let found = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(sorted(&found), sorted(&expected));
+    let counts = store.take_counts();
+    assert!(counts.listed_keys < 300, "{counts:?}");
+}

@@ -12,7 +12,7 @@ use super::output::LineOutput;
 use crate::commands::request::Request;
 use crate::container::{Entry, Output};
 use crate::times::LineFormat;
-use crate::times::records::{TRACEBACK, has_timestamp, names_exception};
+use crate::times::records::{RecordStarts, TRACEBACK, names_exception};
 
 /// Maximum size of the lines that are kept in case a match follows. The oldest lines are dropped first.
 const PENDING_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -21,6 +21,7 @@ const PENDING_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub(super) struct Grep<'a> {
     request: &'a Request<'a>,
     format: Option<&'a LineFormat>,
+    starts: RecordStarts,
     record: Record,
     /// The output of the container that has written the latest line.
     output: Output,
@@ -63,6 +64,7 @@ impl<'a> Grep<'a> {
         Self {
             request,
             format,
+            starts: RecordStarts::default(),
             record: Record::default(),
             output: Output::Stdout,
             interrupted: Record {
@@ -149,7 +151,8 @@ impl<'a> Grep<'a> {
             std::mem::swap(&mut self.record, &mut self.interrupted);
             self.keep_only_context();
         }
-        if let Some(next) = self.record.advance(text, has_timestamp(self.format, text)) {
+        let has_timestamp = self.starts.has_timestamp(self.format, text);
+        if let Some(next) = self.record.advance(text, has_timestamp) {
             self.begin_record(next);
         }
     }

@@ -109,7 +109,7 @@ impl<'a> Archive<'a> {
             ..self.limits
         };
         Ok(Listing::Repeated(
-            Catalog::list(self.store, &dir, limits, is_wanted).await?,
+            Catalog::list(self.store, std::slice::from_ref(&dir), limits, is_wanted).await?,
         ))
     }
 }

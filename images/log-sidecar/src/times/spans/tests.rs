@@ -4,6 +4,7 @@ use tailing::timeline::Span;
 use timestamps::WallNs;
 
 use super::{PARSED_LINES_MIN, span_reader, whole_seconds};
+use crate::times::known::Recognition;
 use crate::times::{LineTimes, TimeFormat};
 
 /// 2026-12-22T07:00:00Z
@@ -124,4 +125,54 @@ fn lines_without_timestamps_have_no_span() {
 fn the_span_is_unknown_if_too_many_lines_need_the_parser() {
     let text = line("peer=10.0.0.1:8080 ts=%FT%TZ", 0).repeat(2 * PARSED_LINES_MIN);
     assert_eq!(span(&text, 4096), Some(Span::UNKNOWN));
+}
+
+#[test]
+fn a_known_minute_changes_no_time() {
+    let further = [
+        "INFO %F %T.%3f started",
+        "[%s.%3f] started",
+        "%b %e %I:%M:%S %p started",
+        "%F %R started",
+    ];
+    let formats = || USUAL.iter().chain(&DECEPTIVE).chain(&further);
+    let mut recognised = 0;
+    for format in formats() {
+        let known = line(format, 1234);
+        let mut others: Vec<String> = formats().map(|other| line(other, 59_870)).collect();
+        // Within a line of JSON, only the parser notices damage.
+        for index in (0..known.len()).filter(|_| !known.starts_with('{')) {
+            for (text, removed) in [
+                ("3", 1),
+                ("7", 1),
+                ("x", 1),
+                (" 2019", 0),
+                (":30", 0),
+                (" PM ", 0),
+                (" CET ", 0),
+                (" -0500 ", 0),
+            ] {
+                let mut changed = known.clone();
+                changed.replace_range(index..index + removed, text);
+                others.push(changed);
+            }
+        }
+
+        let mut times = LineTimes::new(TimeFormat::Auto, TimeZone::UTC);
+        times.span(known.repeat(3).as_bytes(), WRITTEN).unwrap();
+        for other in others.iter().map(String::as_bytes) {
+            let expected = times.clone().parse(other);
+            assert_eq!(
+                times.clone().own_time(other),
+                expected,
+                "{known}{}",
+                other.escape_ascii()
+            );
+        }
+        recognised += usize::from(matches!(
+            times.known.recognise(known.as_bytes(), known.len()),
+            Recognition::Own(_)
+        ));
+    }
+    assert!(recognised > USUAL.len(), "{recognised}");
 }

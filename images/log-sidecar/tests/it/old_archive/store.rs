@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpStream;
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
@@ -35,6 +35,8 @@ pub(super) struct Bucket {
     pub(super) loses_response: bool,
     /// Whether an existing object is reported as Azure does it for credentials that may only create.
     pub(super) forbids_overwrites: bool,
+    /// Whether listings say that the real objects were uploaded just now, and not long ago.
+    pub(super) has_recent_uploads: bool,
     pub(super) counts: Counts,
     /// The directories of the old generations, by their last keys.
     old_dirs: BTreeMap<String, String>,
@@ -55,9 +57,17 @@ pub(super) struct Counts {
 
 impl Store {
     pub(super) fn start() -> Self {
+        Self::with_delay(|| ())
+    }
+
+    /// Starts a store that calls `delay` before each response.
+    pub(super) fn with_delay(delay: impl Fn() + Send + Sync + 'static) -> Self {
         let bucket = Arc::new(Mutex::new(Bucket::default()));
         let served = Arc::clone(&bucket);
-        let server = Server::streaming(move |request, client| served.lock().serve(request, client));
+        let server = Server::streaming(move |request, client| {
+            delay();
+            served.lock().serve(request, client)
+        });
         Self { server, bucket }
     }
 
@@ -80,11 +90,16 @@ impl Store {
 impl Bucket {
     /// Replaces all objects by an old archive of the stream `web`. Each old object is a copy of the first present one.
     pub(super) fn grow_old(&mut self, prefix: &str) {
+        self.grow_old_by(prefix, 1..=DAYS);
+    }
+
+    /// Does the same as [`Bucket::grow_old`], for the days of these ages.
+    pub(super) fn grow_old_by(&mut self, prefix: &str, ages: RangeInclusive<i64>) {
         self.old_object = std::mem::take(&mut self.objects)
             .into_values()
             .next()
             .unwrap();
-        for age in 1..=DAYS {
+        for age in ages {
             let born = Timestamp::now() - SignedDuration::from_hours(24 * age);
             let prefix = prefix.replace("{date}", &born.strftime("%F").to_string());
             for log in 1..=LOGS {
@@ -115,6 +130,7 @@ impl Bucket {
                 self.objects.remove(&key);
                 respond(client, 204, "", "")
             }
+            "POST" => respond(client, 200, "", self.delete_all(request.text())),
             _ if query.contains("list-type") => respond(client, 200, "", self.page(query)),
             _ => self.read(&key, request, client),
         }
@@ -131,6 +147,16 @@ impl Bucket {
         } else {
             200
         }
+    }
+
+    fn delete_all(&mut self, request: &str) -> String {
+        let mut deleted = String::new();
+        for part in request.split("<Key>").skip(1) {
+            let (key, _) = part.split_once('<').unwrap();
+            self.objects.remove(key);
+            deleted += &format!("<Deleted><Key>{key}</Key></Deleted>");
+        }
+        format!("<DeleteResult>{deleted}</DeleteResult>")
     }
 
     fn refuse(&mut self, client: &mut TcpStream, code: &str) -> io::Result<()> {
@@ -200,9 +226,12 @@ impl Bucket {
                 ));
                 after = format!("{prefix}{name}/~");
             } else {
-                let time = "<LastModified>2026-01-01T00:00:00Z</LastModified>";
+                let time = match self.has_recent_uploads && self.objects.contains_key(&key) {
+                    true => Timestamp::now().to_string(),
+                    false => "2026-01-01T00:00:00Z".to_owned(),
+                };
                 objects.push(format!(
-                    "<Contents><Key>{key}</Key><Size>{size}</Size>{time}</Contents>"
+                    "<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>{time}</LastModified></Contents>"
                 ));
                 after = key;
             }

@@ -14,7 +14,7 @@ const KNOWN_DIGITS: usize = 8;
 
 /// A place in a line that may be a timestamp. Every format has a time of day or a long number.
 #[derive(Clone, Copy)]
-pub(super) enum Candidate {
+pub(in crate::times) enum Candidate {
     /// A colon between digits.
     Clock { colon: usize },
     /// A number of at least [`EPOCH_DIGITS`].
@@ -22,8 +22,8 @@ pub(super) enum Candidate {
 }
 
 /// The text that the timestamps of about one minute have in common.
-#[derive(PartialEq)]
-pub(super) enum Minute {
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::times) enum Minute {
     Clock {
         /// The date, the hour and the minute.
         head: Vec<u8>,
@@ -64,7 +64,7 @@ fn is_word_at(line: &[u8], offset: Option<usize>) -> bool {
 
 impl Candidate {
     /// The first candidate at or after `offset`.
-    pub(super) fn find(line: &[u8], offset: usize) -> Option<Self> {
+    pub(in crate::times) fn find(line: &[u8], offset: usize) -> Option<Self> {
         let colon = memchr_iter(b':', &line[offset..])
             .map(|colon| offset + colon)
             .find(|colon| {
@@ -78,7 +78,7 @@ impl Candidate {
     }
 
     /// Finds a long number that is not part of a word, such as a hexadecimal id.
-    pub(super) fn find_epoch(line: &[u8], mut start: usize) -> Option<Self> {
+    pub(in crate::times) fn find_epoch(line: &[u8], mut start: usize) -> Option<Self> {
         while let Some(window) = line.get(start..start + EPOCH_DIGITS) {
             if let Some(other) = window.iter().rposition(|byte| !byte.is_ascii_digit()) {
                 start += other + 1;
@@ -94,7 +94,7 @@ impl Candidate {
     }
 
     /// Whether the colon follows a year, as in `22/Dec/2026:07:00:00`.
-    pub(super) fn is_after_year(self, line: &[u8]) -> bool {
+    pub(in crate::times) fn is_after_year(self, line: &[u8]) -> bool {
         matches!(self, Self::Clock { colon } if matches!(line[..colon], [.., b'a'..=b'z', b'/', _, _, _, _]))
     }
 }
@@ -102,7 +102,7 @@ impl Candidate {
 // === impl Minute ===
 
 impl Minute {
-    pub(super) fn of_clock(line: &[u8], stamp: &Stamp) -> Option<Self> {
+    pub(in crate::times) fn of_clock(line: &[u8], stamp: &Stamp) -> Option<Self> {
         let minute_end = stamp.minute_end?;
         let head = &line[stamp.start..minute_end];
         let Candidate::Clock { colon } = Candidate::find(head, 0)? else {
@@ -118,7 +118,7 @@ impl Minute {
     }
 
     /// Returns `None` unless the first long number of the line is `time`.
-    pub(super) fn of_epoch(line: &[u8], time: Timestamp) -> Option<Self> {
+    pub(in crate::times) fn of_epoch(line: &[u8], time: Timestamp) -> Option<Self> {
         let Candidate::Epoch { start, end } = Candidate::find_epoch(line, 0)? else {
             return None;
         };
@@ -133,7 +133,7 @@ impl Minute {
     }
 
     /// The part of a timestamp that changes within this minute.
-    pub(super) fn seconds_in(&self, stamp: Range<usize>) -> Range<usize> {
+    pub(in crate::times) fn seconds_in(&self, stamp: Range<usize>) -> Range<usize> {
         match self {
             Self::Clock { head, tail, .. } => stamp.start + head.len()..stamp.end - tail.len(),
             Self::Epoch { .. } => stamp.start + KNOWN_DIGITS..stamp.end,
@@ -141,7 +141,7 @@ impl Minute {
     }
 
     /// The place of the timestamp around a candidate, if it is one of this minute.
-    pub(super) fn at(&self, line: &[u8], candidate: Candidate) -> Option<Range<usize>> {
+    pub(in crate::times) fn at(&self, line: &[u8], candidate: Candidate) -> Option<Range<usize>> {
         match (self, candidate) {
             (Self::Epoch { head, digits }, Candidate::Epoch { start, end }) => {
                 (end - start == *digits && line[start..].starts_with(head)).then_some(start..end)

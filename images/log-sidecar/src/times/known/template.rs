@@ -7,6 +7,7 @@ use std::ops::{Range, RangeInclusive};
 use memchr::memchr3;
 
 use super::candidate::{Candidate, Minute};
+use super::{MinuteStart, Sighting};
 use crate::container;
 
 /// Length of a template. The compiler turns a comparison into a few vector instructions.
@@ -23,7 +24,7 @@ pub(super) struct Anchor {
     offset: usize,
 }
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum AnchorKind {
     LineStart,
     /// The last member in a line of Docker's `json-file`.
@@ -33,12 +34,17 @@ enum AnchorKind {
 }
 
 /// The templates of the latest lines that had a known minute.
-#[derive(Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Templates(Vec<Template>);
 
 /// A range of allowed values for each byte after an anchor.
+#[derive(Clone, Debug)]
 struct Template {
     kind: AnchorKind,
+    minute: MinuteStart,
+    /// The place of the timestamp after the anchor, and that of its seconds.
+    stamp: Range<usize>,
+    seconds: Range<usize>,
     lowest: [u8; TEMPLATE_BYTES],
     /// The highest value minus the lowest.
     width: [u8; TEMPLATE_BYTES],
@@ -74,19 +80,30 @@ fn bracket_offset(line: &[u8]) -> Option<usize> {
 // === impl Templates ===
 
 impl Templates {
-    /// Whether a template matches the first line of `text`. Later lines only serve as padding.
-    pub(super) fn matches(&self, text: &[u8], anchor: Anchor) -> bool {
-        let Some(bytes) = text[anchor.offset..].first_chunk() else {
-            return false;
-        };
-        self.0
+    /// Finds the template that matches the first line of `text`. Later lines only serve as padding.
+    #[inline]
+    pub(super) fn find(&self, text: &[u8], anchor: Anchor) -> Option<Sighting> {
+        let rest = &text[anchor.offset..];
+        let mut padded = [0; TEMPLATE_BYTES];
+        let bytes = rest.first_chunk().unwrap_or_else(|| {
+            padded[..rest.len()].copy_from_slice(rest);
+            &padded
+        });
+        let template = self
+            .0
             .iter()
-            .any(|template| template.kind == anchor.kind && template.allows(bytes))
+            .find(|template| template.kind == anchor.kind && template.allows(bytes))?;
+        let in_line = |range: &Range<usize>| range.start + anchor.offset..range.end + anchor.offset;
+        Some(Sighting {
+            minute: template.minute,
+            stamp: in_line(&template.stamp),
+            seconds: in_line(&template.seconds),
+        })
     }
 
-    /// Remembers a line whose own timestamp is at `stamp`, if that is near the anchor.
-    pub(super) fn add(&mut self, line: &[u8], stamp: Range<usize>, minute: &Minute) {
-        if let Some(template) = Template::new(line, stamp, minute) {
+    /// Remembers a line with its own timestamp, if that is near the anchor.
+    pub(super) fn add(&mut self, line: &[u8], sighting: &Sighting, minute: &Minute) {
+        if let Some(template) = Template::new(line, sighting, minute) {
             self.0.truncate(TEMPLATES_MAX - 1);
             self.0.insert(0, template);
         }
@@ -96,16 +113,19 @@ impl Templates {
 // === impl Template ===
 
 impl Template {
-    fn new(line: &[u8], stamp: Range<usize>, minute: &Minute) -> Option<Self> {
+    fn new(line: &[u8], sighting: &Sighting, minute: &Minute) -> Option<Self> {
         let Anchor { kind, offset } = Anchor::of(line);
         let text = &line[offset..];
-        let stamp = stamp.start.checked_sub(offset)?..stamp.end - offset;
+        let stamp = sighting.stamp.start.checked_sub(offset)?..sighting.stamp.end - offset;
         if stamp.end + YEAR_BYTES > TEMPLATE_BYTES {
             return None;
         }
 
         let mut template = Self {
             kind,
+            minute: sighting.minute,
+            stamp: stamp.clone(),
+            seconds: minute.seconds_in(stamp.clone()),
             lowest: [0; TEMPLATE_BYTES],
             width: [u8::MAX; TEMPLATE_BYTES],
         };
