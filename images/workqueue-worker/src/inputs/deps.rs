@@ -1,6 +1,7 @@
 //! Finds and identifies the files that stages list under `deps`.
 
 mod glob;
+mod snapshot;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -12,11 +13,13 @@ use parking_lot::Mutex;
 use queue::StageName;
 use queue::name::{decoded_path, encoded_path, hash};
 use queue::pipeline::{DepDigest, DepDigests, Pipeline, Stage};
+use timestamps::WallMs;
 
+use self::snapshot::Snapshot;
 use super::digest_cache::DigestCache;
 use super::fingerprint::{Digest, Fingerprint};
 use super::walk::{FileStatus, Stamp};
-use crate::side_files;
+use crate::{clock, side_files};
 
 /// For each stage with `deps`: the digests of the files, by their encoded names.
 pub(crate) type Manifest = BTreeMap<StageName, BTreeMap<String, String>>;
@@ -30,8 +33,18 @@ struct StageDeps {
     digest: DepDigest,
     /// The file that retires `digest`.
     marker: PathBuf,
+    /// The files, and the directories in which further ones could appear.
+    snapshot: Snapshot,
     /// When the last check began that found all files unchanged.
     checked_at: Instant,
+}
+
+/// What the entries of one stage match.
+#[derive(Default)]
+struct Found {
+    /// Encoded names and paths, sorted.
+    files: Vec<(String, PathBuf)>,
+    looked_at: Vec<PathBuf>,
 }
 
 struct DepFile {
@@ -58,6 +71,7 @@ pub(crate) enum DepsError {
 impl Deps {
     /// Reads the files that have changed since the last call with this state directory.
     pub(crate) fn read(pipeline: &Pipeline, state: &Path) -> Result<Self> {
+        let read_from = clock::now();
         // A missing file is reported before a large one is read.
         let found: Vec<_> = pipeline.stages.iter().map(find).collect::<Result<_, _>>()?;
         let mut cache = DigestCache::load(state.join(side_files::DEP_FINGERPRINTS));
@@ -74,9 +88,9 @@ impl Deps {
         };
 
         let mut stages = BTreeMap::new();
-        for (stage, paths) in pipeline.stages.iter().zip(found) {
+        for (stage, found) in pipeline.stages.iter().zip(found) {
             let mut files = Vec::new();
-            for (name, path) in paths {
+            for (name, path) in found.files {
                 let fingerprint =
                     fingerprint_of(&path).map_err(|error| unreadable(stage, &path, error))?;
                 files.push(DepFile {
@@ -86,14 +100,27 @@ impl Deps {
                 });
             }
             if !files.is_empty() {
-                stages.insert(
-                    stage.name.clone(),
-                    Mutex::new(StageDeps::new(stage, files, state)),
-                );
+                let snapshot = snapshot_of(&files, found.looked_at, read_from);
+                let deps = StageDeps::new(stage, files, snapshot, state);
+                stages.insert(stage.name.clone(), Mutex::new(deps));
             }
         }
         cache.save()?;
         Ok(Self(stages))
+    }
+
+    /// Whether reading the `deps` of this pipeline again would give the same result.
+    pub(crate) fn is_current(&self, pipeline: &Pipeline) -> bool {
+        pipeline
+            .stages
+            .iter()
+            .all(|stage| match self.0.get(&stage.name) {
+                None => stage.run.iter().all(|run| run.deps.is_empty()),
+                Some(deps) => {
+                    let deps = deps.lock();
+                    deps.stage == *stage && deps.snapshot.is_current()
+                }
+            })
     }
 
     pub(crate) fn manifest(&self) -> Manifest {
@@ -129,22 +156,18 @@ impl Deps {
             return Ok(None);
         };
         let started = Instant::now();
-        for file in &mut deps.files {
-            if !file.confirm().unwrap_or(false) {
-                return Err(DepsError::Changed {
-                    path: file.path.clone(),
-                }
-                .into());
-            }
-        }
-        let added = deps.retire_if_added()?;
+        let added = if deps.snapshot.is_current() {
+            None
+        } else {
+            deps.compare()?
+        };
         deps.checked_at = started;
         Ok(added)
     }
 }
 
 impl StageDeps {
-    fn new(stage: &Stage, files: Vec<DepFile>, state: &Path) -> Self {
+    fn new(stage: &Stage, files: Vec<DepFile>, snapshot: Snapshot, state: &Path) -> Self {
         let line = |file: &DepFile| format!("{} {}", file.fingerprint.digest, file.name);
         let lines: Vec<_> = files.iter().map(line).collect();
         let mut digest = hash(&lines.join("\n"));
@@ -161,32 +184,47 @@ impl StageDeps {
             files,
             digest: DepDigest(digest),
             marker: marker(digest),
+            snapshot,
             checked_at: Instant::now(),
         }
     }
 
-    fn retire_if_added(&self) -> Result<Option<PathBuf>> {
-        if self.marker.exists() {
-            return Ok(None);
+    /// Does the work of [`Deps::check`] after something has been touched.
+    fn compare(&mut self) -> Result<Option<PathBuf>> {
+        let read_from = clock::now();
+        for file in &mut self.files {
+            if !file.confirm().unwrap_or(false) {
+                let path = file.path.clone();
+                return Err(DepsError::Changed { path }.into());
+            }
         }
+
+        // Once the digest is retired, further files change nothing.
+        let found = if self.marker.exists() {
+            Found::default()
+        } else {
+            find(&self.stage)?
+        };
         let is_new = |name: &String| {
             self.files
                 .binary_search_by_key(&name, |file| &file.name)
                 .is_err()
         };
-        let Some((_, added)) = find(&self.stage)?
-            .into_iter()
-            .find(|(name, _)| is_new(name))
-        else {
-            return Ok(None);
-        };
+        let added = found.files.into_iter().find(|(name, _)| is_new(name));
+        if added.is_some() {
+            self.retire()?;
+        }
+        self.snapshot = snapshot_of(&self.files, found.looked_at, read_from);
+        Ok(added.map(|(_, path)| path))
+    }
+
+    fn retire(&self) -> Result<()> {
         let dir = self.marker.with_file_name("");
         fs::create_dir_all(&dir)
             .and_then(|()| durable_files::sync_name(&dir))
             .and_then(|()| fs::File::create(&self.marker)?.sync_all())
             .and_then(|()| durable_files::sync_name(&self.marker))
-            .with_context(|| format!("writing {} failed", self.marker.display()))?;
-        Ok(Some(added))
+            .with_context(|| format!("writing {} failed", self.marker.display()))
     }
 }
 
@@ -210,30 +248,36 @@ pub(crate) fn ensure_exist(pipeline: &Pipeline) -> Result<(), DepsError> {
         .try_for_each(|stage| find(stage).map(drop))
 }
 
-/// The names and paths of a stage's files, sorted.
-fn find(stage: &Stage) -> Result<Vec<(String, PathBuf)>, DepsError> {
-    let mut files = Vec::new();
+fn snapshot_of(files: &[DepFile], looked_at: Vec<PathBuf>, read_from: WallMs) -> Snapshot {
+    let files = files.iter().map(|file| file.path.clone());
+    Snapshot::take(looked_at.into_iter().chain(files), read_from)
+}
+
+fn find(stage: &Stage) -> Result<Found, DepsError> {
+    let mut found = Found::default();
     for dep in stage.run.iter().flat_map(|run| &run.deps) {
         let base = decoded_path(&dep.base);
         let pattern = decoded_path(&dep.pattern);
         let path = base.join(&pattern);
         let matches =
-            glob::files(&base, &pattern).map_err(|error| unreadable(stage, &path, error))?;
-        if matches.is_empty() {
+            glob::matches(&base, &pattern).map_err(|error| unreadable(stage, &path, error))?;
+        if matches.files.is_empty() {
             return Err(DepsError::Missing {
                 stage: stage.name.clone(),
                 path,
             });
         }
-        files.extend(
+        found.looked_at.extend(matches.looked_at);
+        found.files.extend(
             matches
+                .files
                 .iter()
                 .map(|name| (encoded_path(name), base.join(name))),
         );
     }
-    files.sort();
-    files.dedup();
-    Ok(files)
+    found.files.sort();
+    found.files.dedup();
+    Ok(found)
 }
 
 fn stamp_of(path: &Path) -> io::Result<Stamp> {

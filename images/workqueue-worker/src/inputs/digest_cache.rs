@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use timestamps::WallMs;
 
 use super::fingerprint::{Digest, Fingerprint};
 use super::walk::Stamp;
@@ -62,14 +63,22 @@ impl DigestCache {
     }
 }
 
-/// Returns whether any further change gives the file another stamp. For a large file, waits until that holds.
-fn settle(file: &Metadata) -> bool {
-    let resolution = if file.ctime_nsec() == 0 {
+/// Whether any change after the time `at` gives the file another stamp.
+pub(super) fn was_settled(file: &Metadata, at: WallMs) -> bool {
+    clock::changed_at(file) + resolution(file) < at
+}
+
+fn resolution(file: &Metadata) -> Duration {
+    if file.ctime_nsec() == 0 {
         COARSE_RESOLUTION
     } else {
         FINE_RESOLUTION
-    };
-    let is_settled = clock::changed_at(file) + resolution < clock::now();
+    }
+}
+
+/// Returns whether any further change gives the file another stamp. For a large file, waits until that holds.
+fn settle(file: &Metadata) -> bool {
+    let is_settled = was_settled(file, clock::now());
     if is_settled || file.len() < LARGE_BYTES {
         return is_settled;
     }
@@ -77,7 +86,7 @@ fn settle(file: &Metadata) -> bool {
         clippy::disallowed_methods,
         reason = "the clock of the file system must advance"
     )]
-    std::thread::sleep(resolution);
+    std::thread::sleep(resolution(file));
     true
 }
 

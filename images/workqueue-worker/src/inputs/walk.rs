@@ -28,6 +28,8 @@ pub(crate) struct Walk {
     /// In the order of their paths.
     pub(crate) files: Vec<FoundFile>,
     pub(crate) skipped: Vec<Skipped>,
+    /// The directories that were read.
+    pub(crate) dirs: Vec<PathBuf>,
     /// The files in the output directories of [`walk_apart`].
     pub(crate) possible_outputs: Vec<FoundFile>,
 }
@@ -197,6 +199,7 @@ impl Walker<'_> {
     }
 
     fn read(&mut self, dir: &Dir) -> io::Result<()> {
+        self.found.dirs.push(dir.path.clone());
         for entry in fs::read_dir(&dir.path)? {
             let entry = entry?;
             let path = entry.path();

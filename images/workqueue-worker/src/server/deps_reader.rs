@@ -1,6 +1,6 @@
 //! Reads the stages' `deps` before submissions and reports, so that the queue knows which results are outdated.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -18,18 +18,33 @@ use crate::inputs::deps::Deps;
 pub(crate) struct DepsReader {
     /// The directory with the cached digests.
     state: PathBuf,
-    /// When the last read began. `None` after a failure. The lock is held while files are read.
-    read_at: Arc<Mutex<Option<Instant>>>,
+    /// The lock is held while files are read.
+    last: Arc<Mutex<LastRead>>,
     /// Whether the pipeline had `deps` at the last refresh.
     has_deps: AtomicBool,
     runtime: Handle,
+}
+
+#[derive(Default)]
+struct LastRead {
+    /// `None` after a failure.
+    started: Option<Instant>,
+    deps: Option<Deps>,
+}
+
+impl LastRead {
+    fn digests(&mut self, pipeline: &Pipeline, state: &Path) -> Result<DepDigests> {
+        let current = self.deps.take().filter(|deps| deps.is_current(pipeline));
+        let deps = current.map_or_else(|| Deps::read(pipeline, state), Ok)?;
+        Ok(self.deps.insert(deps).digests())
+    }
 }
 
 impl DepsReader {
     pub(crate) fn new(state: PathBuf, pipeline: &Pipeline) -> Self {
         Self {
             state,
-            read_at: Arc::default(),
+            last: Arc::default(),
             has_deps: pipeline.has_deps().into(),
             runtime: Handle::current(),
         }
@@ -39,11 +54,11 @@ impl DepsReader {
     /// into the cache.
     pub(super) async fn refresh(&self, broker: &Broker, age_max: Duration) -> Result<()> {
         let called_at = Instant::now();
-        let mut read_at = Arc::clone(&self.read_at).lock_owned().await;
-        if read_at.is_some_and(|at| at + age_max > called_at) {
+        let mut last = Arc::clone(&self.last).lock_owned().await;
+        if last.started.is_some_and(|at| at + age_max > called_at) {
             return Ok(());
         }
-        *read_at = None;
+        last.started = None;
         let started = Instant::now();
 
         // The client's own request reports a queue that is unavailable.
@@ -53,12 +68,12 @@ impl DepsReader {
         self.has_deps.store(pipeline.has_deps(), Relaxed);
         if pipeline.has_deps() {
             let state = self.state.clone();
-            let (lock, deps) =
-                spawn_blocking(move || (read_at, Deps::read(&pipeline, &state))).await?;
-            read_at = lock;
-            broker.ask(ask::SetDeps(deps?.digests())).await?;
+            let (digests, lock) =
+                spawn_blocking(move || (last.digests(&pipeline, &state), last)).await?;
+            last = lock;
+            broker.ask(ask::SetDeps(digests?)).await?;
         }
-        *read_at = Some(started);
+        last.started = Some(started);
         Ok(())
     }
 

@@ -5,11 +5,18 @@ use std::{fs, io};
 
 use globset::{GlobBuilder, GlobMatcher};
 
-use crate::inputs::walk::{FileFilter, FilterArgs, Skipped, walk};
+use crate::inputs::walk::{FileFilter, FilterArgs, walk};
 
-/// The files that match a pattern or lie in a matching directory, relative to `base`.
-pub(super) fn files(base: &Path, pattern: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
+#[derive(Default)]
+pub(super) struct Matches {
+    /// The files that match a pattern or lie in a matching directory, relative to the base.
+    pub(super) files: Vec<PathBuf>,
+    /// While these paths and the files keep their stamps, the same files match.
+    pub(super) looked_at: Vec<PathBuf>,
+}
+
+pub(super) fn matches(base: &Path, pattern: &Path) -> io::Result<Matches> {
+    let mut found = Matches::default();
     expand(
         &Path::new(".").join(base),
         Path::new(""),
@@ -20,12 +27,16 @@ pub(super) fn files(base: &Path, pattern: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Adds the matches of `pattern` below the path `name`.
-fn expand(base: &Path, name: &Path, pattern: &Path, found: &mut Vec<PathBuf>) -> io::Result<()> {
+fn expand(base: &Path, name: &Path, pattern: &Path, found: &mut Matches) -> io::Result<()> {
     let path = base.join(name);
     let mut rest = pattern.iter();
     let first = rest.next();
     if !path.is_dir() {
-        found.extend((first.is_none() && path.is_file()).then(|| name.to_owned()));
+        if first.is_none() && path.is_file() {
+            found.files.push(name.to_owned());
+        } else {
+            found.looked_at.push(path);
+        }
         return Ok(());
     }
 
@@ -36,11 +47,10 @@ fn expand(base: &Path, name: &Path, pattern: &Path, found: &mut Vec<PathBuf>) ->
                 .as_ref()
                 .is_none_or(|it| file.ancestors().any(|path| it.is_match(path)))
         };
-        found.extend(
-            all_files(&path)?
-                .filter(is_match)
-                .map(|file| name.join(file)),
-        );
+        let files = all_files(&path, &mut found.looked_at)?;
+        found
+            .files
+            .extend(files.filter(is_match).map(|file| name.join(file)));
         return Ok(());
     };
     // A name such as `model[v2].bin` is no glob if that file exists.
@@ -57,16 +67,24 @@ fn expand(base: &Path, name: &Path, pattern: &Path, found: &mut Vec<PathBuf>) ->
             expand(base, &name.join(entry), rest.as_path(), found)?;
         }
     }
+    found.looked_at.push(path);
     Ok(())
 }
 
-fn all_files(dir: &Path) -> io::Result<impl Iterator<Item = PathBuf>> {
+fn all_files(
+    dir: &Path,
+    looked_at: &mut Vec<PathBuf>,
+) -> io::Result<impl Iterator<Item = PathBuf> + use<>> {
     let filter = FileFilter::new(&FilterArgs::default()).map_err(io::Error::other)?;
     let found = walk(dir, &filter, &[])?;
-    match found.skipped.into_iter().find(Skipped::is_error) {
-        Some(unreadable) => Err(io::Error::other(unreadable)),
-        None => Ok(found.files.into_iter().map(|file| file.name)),
+    looked_at.extend(found.dirs);
+    for skipped in found.skipped {
+        if skipped.is_error() {
+            return Err(io::Error::other(skipped));
+        }
+        looked_at.push(skipped.path);
     }
+    Ok(found.files.into_iter().map(|file| file.name))
 }
 
 fn matcher(pattern: &Path) -> io::Result<GlobMatcher> {
@@ -107,7 +125,7 @@ mod tests {
             ("a.py/x", ""),
             ("none/*", ""),
         ] {
-            let mut found = files(&base, Path::new(pattern)).unwrap();
+            let mut found = matches(&base, Path::new(pattern)).unwrap().files;
             found.sort();
             assert_eq!(
                 found,
