@@ -12,7 +12,9 @@ mod sweep;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::iter;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -23,10 +25,12 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use management::outcomes::Outcomes;
 use object_storage::{StoreConfig, object_below};
 use object_store::path::Path as Key;
-use object_store::{GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutOptions};
+use object_store::{
+    GetResult, GetResultPayload, ObjectMeta, ObjectStore, ObjectStoreExt, PutOptions,
+};
 use parking_lot::Mutex;
 use queue::records::Records;
-use tokio::io::{AsyncRead, AsyncWriteExt};
+use tokio::io::AsyncRead;
 use tokio::runtime::Handle;
 use tokio_util::io::ReaderStream;
 
@@ -164,7 +168,18 @@ impl Blobs {
     pub(crate) async fn read(
         &self,
         key: &str,
-    ) -> Result<Option<(u64, impl Stream<Item = object_store::Result<Bytes>> + use<>)>> {
+    ) -> Result<Option<(u64, impl Stream<Item = io::Result<Bytes>> + use<>)>> {
+        Ok(self.get(key).await?.map(|found| {
+            let content = match found.payload {
+                // The library would read a file in pieces of 8 KiB.
+                GetResultPayload::File(file, _) => chunks(tokio::fs::File::from(file)).boxed(),
+                GetResultPayload::Stream(stream) => stream.map_err(io::Error::other).boxed(),
+            };
+            (found.meta.size, content)
+        }))
+    }
+
+    async fn get(&self, key: &str) -> Result<Option<GetResult>> {
         let found = self
             .find(key)
             .await
@@ -173,7 +188,7 @@ impl Blobs {
         if found.is_none() {
             self.ensure_same_store()?;
         }
-        Ok(found.map(|found| (found.meta.size, found.into_stream())))
+        Ok(found)
     }
 
     async fn find(&self, key: &str) -> Result<Option<GetResult>> {
@@ -255,15 +270,18 @@ impl Blobs {
     /// Writes a blob to a file, in a thread that may block.
     pub(crate) fn fetch_file(&self, key: &str, to: &Path) -> Result<()> {
         self.runtime.block_on(with_retries(async || {
-            let blob = self.read(key).await?;
-            let (_length, mut content) = blob.ok_or_else(|| MissingBlob(key.to_owned()))?;
+            let blob = self.get(key).await?;
+            let blob = blob.ok_or_else(|| MissingBlob(key.to_owned()))?;
 
-            let mut file = tokio::fs::File::create(to).await?;
-            while let Some(chunk) = content.next().await {
-                let chunk = chunk.map_err(|error| explained(error.into()))?;
-                file.write_all(&chunk).await?;
+            let mut file = File::create(to)?;
+            match blob.payload {
+                GetResultPayload::File(mut stored, _) => drop(io::copy(&mut stored, &mut file)?),
+                GetResultPayload::Stream(mut content) => {
+                    while let Some(chunk) = content.next().await {
+                        file.write_all(&chunk.map_err(|error| explained(error.into()))?)?;
+                    }
+                }
             }
-            file.flush().await?;
             Ok(())
         }))
     }
@@ -271,10 +289,10 @@ impl Blobs {
     /// Stores a file as a blob, in a thread that may block.
     pub(crate) fn store_file(&self, from: &Path, key: &str) -> Result<()> {
         self.runtime.block_on(with_retries(async || {
-            let file = tokio::fs::File::open(from).await?;
-            let length = file.metadata().await?.len();
-            self.write(Sender::Local, key, Some(length), chunks(file))
-                .await
+            let file = File::open(from)?;
+            let length = file.metadata()?.len();
+            let content = stream::iter(chunks_blocking(file));
+            self.write(Sender::Local, key, Some(length), content).await
         }))
     }
 
@@ -385,6 +403,16 @@ pub(crate) fn chunks(
     file: impl AsyncRead + Unpin + Send + 'static,
 ) -> impl Stream<Item = io::Result<Bytes>> + Unpin + Send {
     ReaderStream::with_capacity(file, CHUNK_BYTES)
+}
+
+/// Does the same as [`chunks`] without changing threads.
+fn chunks_blocking(file: File) -> impl Iterator<Item = io::Result<Bytes>> {
+    iter::from_fn(move || {
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        let read = (&file).take(CHUNK_BYTES as u64).read_to_end(&mut chunk);
+        read.map(|length| (length > 0).then(|| chunk.into()))
+            .transpose()
+    })
 }
 
 /// Repeats a request while the store is not available. Otherwise a short failure of the store would repeat the
