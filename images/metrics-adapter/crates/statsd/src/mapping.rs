@@ -31,6 +31,7 @@ mod glob;
 mod lint;
 mod names;
 mod pattern;
+mod regexes;
 mod template;
 
 #[cfg(test)]
@@ -38,6 +39,7 @@ mod tests;
 
 use glob::{Glob, Globs, Precedence};
 pub use names::NonAsciiNames;
+use regexes::Regexes;
 use template::Template;
 
 /// A mapping file, checked and compiled.
@@ -47,8 +49,7 @@ pub struct Mapping {
     pub unmapped: Settings,
     rules: Vec<Rule>,
     globs: Globs,
-    /// Rules that are regular expressions, in the order of the file.
-    regexes: Vec<usize>,
+    regexes: Regexes,
     /// Rules that can never match, and references to groups that do not exist. Each warning begins with a line number.
     pub warnings: Vec<String>,
 }
@@ -186,7 +187,7 @@ impl Default for Mapping {
             unmapped: Settings::default(),
             rules: Vec::new(),
             globs: Globs::new(Precedence::FileOrder),
-            regexes: Vec::new(),
+            regexes: Regexes::default(),
             warnings: Vec::new(),
         }
     }
@@ -251,8 +252,8 @@ impl Mapping {
             return Some(self.rules[rule].expand_glob(name));
         }
         self.regexes
-            .iter()
-            .map(|&rule| &self.rules[rule])
+            .candidates(name)
+            .map(|rule| &self.rules[rule])
             .filter(|rule| rule.metric_type.is_none_or(|wanted| wanted == metric_type))
             .find_map(|rule| rule.captured(name))
     }
@@ -275,10 +276,6 @@ impl Rule {
         let Matcher::Regex(regex) = &self.matcher else {
             return None;
         };
-        // Most rules do not match, and a plain search is several times faster.
-        if !regex.is_match(name) {
-            return None;
-        }
         let captures = regex.captures(name)?;
         Some(self.mapped(|number| captures.get(number).map(|group| group.as_str())))
     }

@@ -8,6 +8,7 @@ use settings::{ConfigError, Field};
 
 use super::glob::{Glob, Globs, Precedence};
 use super::lint::Warning;
+use super::regexes::Regexes;
 use super::template::Template;
 use super::{Mapping, MatchType, Matcher, Observer, Rule, Settings, lint, pattern};
 
@@ -60,14 +61,16 @@ pub(super) fn parse(
         Some(list) => list.field(&top).items()?,
         None => Vec::new(),
     };
+    let mut regexes = Vec::new();
     for (index, at) in rules.iter().enumerate() {
         let rule = rule(at, &defaults, &mut warnings)?;
         match &rule.matcher {
             Matcher::Glob(glob) => mapping.globs.insert(glob, rule.metric_type, index),
-            Matcher::Regex(_) => mapping.regexes.push(index),
+            Matcher::Regex(regex) => regexes.push((index, regex.clone())),
         }
         mapping.rules.push(rule);
     }
+    mapping.regexes = Regexes::new(&regexes);
     warnings.extend(lint::warnings(&mapping));
     warnings.sort_by_key(|(line, _)| *line);
     let warnings = warnings
