@@ -24,7 +24,7 @@ pub mod read;
 mod tests;
 
 pub use labels::Labels;
-pub use native::NativeHistogram;
+pub use native::{NativeBucket, NativeHistogram};
 
 use std::time::Duration;
 

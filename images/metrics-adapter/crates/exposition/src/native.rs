@@ -34,6 +34,17 @@ pub struct NativeHistogram {
     negative: Vec<(i32, f64)>,
 }
 
+/// A bucket of a schema that is given beside it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum NativeBucket {
+    /// The values up to the threshold.
+    Zero,
+    /// The index of a bucket above zero.
+    Positive(i32),
+    /// The index of a bucket below zero.
+    Negative(i32),
+}
+
 /// Buckets in the wire format: runs of adjacent buckets, each with its offset from the previous run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Spans {
@@ -115,6 +126,31 @@ impl NativeHistogram {
         }
     }
 
+    /// Adds counts to the buckets that exist, in one pass, and returns the other counts. The indexes of each side must
+    /// rise, and `schema` must be at least as fine as the histogram's.
+    pub fn add_to_existing(
+        &mut self,
+        schema: i32,
+        counts: impl Iterator<Item = (NativeBucket, f64)>,
+    ) -> Vec<(NativeBucket, f64)> {
+        let shift = schema.abs_diff(self.schema);
+        let mut positive = &mut self.positive[..];
+        let mut negative = &mut self.negative[..];
+        let mut others = Vec::new();
+        for (bucket, count) in counts {
+            let total = match bucket {
+                NativeBucket::Zero => Some(&mut self.zero_count),
+                NativeBucket::Positive(index) => skip_to(&mut positive, index, shift),
+                NativeBucket::Negative(index) => skip_to(&mut negative, index, shift),
+            };
+            match total {
+                Some(total) => *total = saturating_add(*total, count),
+                None => others.push((bucket, count)),
+            }
+        }
+        others
+    }
+
     /// Halves the resolution until it is no finer than `schema`.
     pub fn limit_schema(&mut self, schema: i32) {
         while self.schema > schema.max(SCHEMA_MIN) {
@@ -172,6 +208,26 @@ impl NativeHistogram {
     }
 }
 
+// === impl NativeBucket ===
+
+impl NativeBucket {
+    /// A finite value from the middle of the bucket.
+    #[must_use]
+    pub fn middle(self, schema: i32) -> f64 {
+        let powers_per_bucket = (-f64::from(schema)).exp2();
+        let middle = |index: i32| {
+            ((f64::from(index) - 0.5) * powers_per_bucket)
+                .exp2()
+                .min(f64::MAX)
+        };
+        match self {
+            Self::Zero => 0.0,
+            Self::Positive(index) => middle(index),
+            Self::Negative(index) => -middle(index),
+        }
+    }
+}
+
 // === impl Spans ===
 
 impl Spans {
@@ -210,6 +266,16 @@ fn index(value: f64, schema: i32) -> i32 {
         let power = exponent - i32::from(fraction == 0.5);
         (power + (1 << -schema) - 1) >> -schema
     }
+}
+
+/// Skips the buckets below `index`, which belongs to a schema that is finer by `shift`. Returns the count of its bucket.
+fn skip_to<'s>(side: &'s mut &mut [(i32, f64)], index: i32, shift: u32) -> Option<&'s mut f64> {
+    let index = (index.saturating_sub(1) >> shift) + 1;
+    while side.first()?.0 < index {
+        side.split_off_first_mut();
+    }
+    let (found, count) = side.first_mut()?;
+    (*found == index).then_some(count)
 }
 
 /// Adds counts, and saturates at the largest float, because a page cannot show an infinite count.

@@ -1,5 +1,6 @@
 //! The amount that a counter or a histogram has counted, and the difference between two such amounts.
 
+use exposition::NativeBucket;
 use serde::{Deserialize, Serialize};
 
 /// The finest and the coarsest scale that Prometheus accepts.
@@ -57,7 +58,7 @@ impl Amount {
         match &self.buckets {
             Buckets::None => self.sum,
             Buckets::Fixed(counts) => counts.iter().map(|count| *count as f64).sum(),
-            Buckets::Exponential(buckets) => buckets.observations().map(|(_, count)| count).sum(),
+            Buckets::Exponential(buckets) => buckets.count(),
         }
     }
 
@@ -91,23 +92,35 @@ impl Exponential {
         self.scale
     }
 
-    /// A value from each bucket, with the bucket's count.
-    pub(crate) fn observations(&self) -> impl Iterator<Item = (f64, f64)> {
-        let powers_per_bucket = (-f64::from(self.scale)).exp2();
-        let sides = self.sides.iter().zip([1.0, -1.0]);
-        let buckets = sides.flat_map(move |(side, sign)| {
-            side.iter().map(move |&(index, count)| {
-                let middle = ((index as f64 + 0.5) * powers_per_bucket).exp2();
-                (sign * middle.min(f64::MAX), count as f64)
-            })
-        });
-        buckets.chain([(0.0, self.zero_count as f64)])
+    /// The buckets with the indexes of Prometheus, which are one higher.
+    pub(crate) fn buckets(&self) -> impl Iterator<Item = (NativeBucket, f64)> {
+        let index = |index: i64| {
+            index
+                .saturating_add(1)
+                .clamp(i32::MIN.into(), i32::MAX.into()) as i32
+        };
+        let [positive, negative] = &self.sides;
+        let positive = positive
+            .iter()
+            .map(move |&(at, count)| (NativeBucket::Positive(index(at)), count));
+        let negative = negative
+            .iter()
+            .map(move |&(at, count)| (NativeBucket::Negative(index(at)), count));
+        let all = positive
+            .chain(negative)
+            .chain([(NativeBucket::Zero, self.zero_count)]);
+        all.map(|(bucket, count)| (bucket, count as f64))
+    }
+
+    fn count(&self) -> f64 {
+        let counts = self.sides.iter().flatten().map(|(_, count)| *count as f64);
+        counts.sum::<f64>() + self.zero_count as f64
     }
 
     /// Merges buckets, to reach a scale that is not finer than the present one.
     fn with_scale(mut self, scale: i32) -> Self {
         let shift = self.scale.abs_diff(scale).min(i64::BITS - 1);
-        for side in &mut self.sides {
+        for side in self.sides.iter_mut().filter(|_| shift > 0) {
             for (index, _) in side.iter_mut() {
                 *index >>= shift;
             }
@@ -129,11 +142,10 @@ impl Exponential {
         let mut increase = self.clone().with_scale(scale);
         increase.zero_count = increase.zero_count.checked_sub(earlier.zero_count)?;
         for (side, before) in increase.sides.iter_mut().zip(earlier.sides) {
+            let mut buckets = side.iter_mut();
             for (index, count) in before {
-                let at = side
-                    .binary_search_by_key(&index, |(index, _)| *index)
-                    .ok()?;
-                side[at].1 = side[at].1.checked_sub(count)?;
+                let (_, total) = buckets.find(|(other, _)| *other == index)?;
+                *total = total.checked_sub(count)?;
             }
             side.retain(|(_, count)| *count > 0);
         }

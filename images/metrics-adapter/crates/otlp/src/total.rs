@@ -31,9 +31,8 @@ impl<'a> Total<'a> {
             Buckets::None => _ = self.registry.add(id, increase.sum, now),
             Buckets::Fixed(counts) => self.registry.add_counts(id, counts, increase.sum, now),
             Buckets::Exponential(buckets) => {
-                let observations = buckets.observations();
                 self.registry
-                    .add_native(id, buckets.scale(), observations, increase.sum, now);
+                    .add_native(id, buckets.scale(), buckets.buckets(), increase.sum, now);
             }
         }
     }

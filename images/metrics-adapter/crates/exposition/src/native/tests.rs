@@ -157,3 +157,27 @@ proptest! {
         prop_assert_eq!(native.count(), total);
     }
 }
+
+#[test]
+fn adding_by_index_equals_observing_a_value_of_each_bucket() {
+    let counts = || {
+        let indexes = || (-700..700).step_by(7).chain([i32::MAX]);
+        let positive = indexes().map(NativeBucket::Positive);
+        let all = positive.chain(indexes().map(NativeBucket::Negative));
+        all.chain([NativeBucket::Zero]).zip((1..).map(f64::from))
+    };
+    for (schema, buckets_max) in [(8, 0), (3, 0), (3, 40), (0, 20), (-2, 0)] {
+        let mut observed = NativeHistogram::new(1.001, buckets_max).unwrap();
+        observed.limit_schema(schema);
+        let mut added = observed.clone();
+        for _ in 0..3 {
+            for (bucket, count) in counts() {
+                observed.observe(bucket.middle(schema), count);
+            }
+            for (bucket, count) in added.add_to_existing(schema, counts()) {
+                added.observe(bucket.middle(schema), count);
+            }
+            assert_eq!(added, observed, "{schema} {buckets_max}");
+        }
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use exposition::NativeHistogram;
+use exposition::{NativeBucket, NativeHistogram};
 
 use super::{Growth, HistogramOptions, saturating_add, whole};
 
@@ -84,21 +84,34 @@ impl Histogram {
         self.sum = saturating_add(self.sum, sum);
     }
 
-    /// Adds values with their counts, which are only as precise as `schema`. Returns the same as [`Self::observe`].
+    /// Adds the counts of buckets of this schema. Returns the same as [`Self::observe`].
     pub(super) fn add_native(
         &mut self,
         schema: i32,
-        buckets: impl Iterator<Item = (f64, f64)>,
+        counts: impl Iterator<Item = (NativeBucket, f64)>,
         sum: f64,
         growth: Growth,
     ) -> bool {
         if let Some(native) = &mut self.native {
             native.limit_schema(schema);
         }
+        let others = match (&mut self.native, &mut *self.counts) {
+            // Without fixed bounds, only new buckets need a value.
+            (Some(native), [total]) => {
+                let mut added = 0.0;
+                let others =
+                    native.add_to_existing(schema, counts.inspect(|(_, count)| added += count));
+                let later: f64 = others.iter().map(|(_, count)| count).sum();
+                *total = saturating_add(*total, added - later);
+                others
+            }
+            _ => counts.collect(),
+        };
+
         let exact_sum = saturating_add(self.sum, sum);
         let mut has_changed_size = false;
-        for (value, count) in buckets {
-            has_changed_size |= self.observe(value, count, growth);
+        for (bucket, count) in others {
+            has_changed_size |= self.observe(bucket.middle(schema), count, growth);
         }
         self.sum = exact_sum;
         has_changed_size

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use exposition::NativeBucket;
 use serde::{Deserialize, Serialize};
 
 use super::cell::{Cell, ReportedSummary};
@@ -113,13 +114,13 @@ impl Registry {
         }
     }
 
-    /// Adds buckets of this schema to a native histogram, and a finite `sum`. Each bucket is a finite value in it, and
-    /// a whole count.
+    /// Adds buckets of this schema to a native histogram, and a finite `sum`. The indexes of each side must rise, and
+    /// the counts must be whole.
     pub fn add_native(
         &mut self,
         id: SeriesId,
         schema: i32,
-        buckets: impl Iterator<Item = (f64, f64)>,
+        buckets: impl Iterator<Item = (NativeBucket, f64)>,
         sum: f64,
         now: MonotonicSecs,
     ) {
