@@ -304,6 +304,9 @@ impl<'l> Walk<'l> {
     /// Returns the replacements within the content of a string.
     fn edits_of_string(&self, range: Range<usize>) -> Vec<Edit> {
         let string = &self.line[range.clone()];
+        if self.suspicion.of_part(string).is_none() && !self.redaction.has_custom_rules() {
+            return Vec::new();
+        }
         let search = |text: &[u8]| {
             self.redaction
                 .edits_of_text(text, self.suspicion, self.depth + 1)
@@ -333,8 +336,9 @@ impl<'l> Walk<'l> {
         self.at += length;
         self.note(range.clone(), Kind::Number);
         let mut found = Vec::new();
+        let number = &self.line[range.clone()];
         self.redaction
-            .presets(&self.line[range.clone()], self.suspicion, &mut found);
+            .presets(number, self.suspicion.of_part(number), &mut found);
 
         if let Some(first) = found.into_iter().next() {
             let text = [b"\"", &first.text[..], b"\""].concat();

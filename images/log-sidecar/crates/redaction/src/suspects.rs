@@ -5,7 +5,7 @@
 use std::ops::Range;
 use std::sync::LazyLock;
 
-use memchr::{memchr, memchr_iter, memchr3};
+use memchr::{memchr, memchr_iter};
 use regex::bytes::Regex;
 
 use crate::baseline::IPV4;
@@ -30,6 +30,15 @@ pub(crate) struct Suspects {
     addresses: Vec<usize>,
     cards: Vec<usize>,
     escapes: Vec<usize>,
+}
+
+/// The characters of a text. Most parts of a line are so short that one pass is faster than a search for each.
+#[derive(Default)]
+struct Signs {
+    present: u64,
+    digits: usize,
+    dots: usize,
+    colons: usize,
 }
 
 /// Substrings of the names of secrets, and prefixes of tokens whose letter case does not matter.
@@ -180,27 +189,57 @@ impl Suspicion {
 
     /// Narrows the suspicion of a line to one part of it, such as a JSON string.
     pub(crate) fn of_part(self, text: &[u8]) -> Self {
-        let has = |sign: u8| memchr(sign, text).is_some();
-        let is_encoded = memchr3(b'%', b'&', b'\\', text).is_some();
+        let signs = Signs::of(text);
         // A secret needs either a separator after its name, or at least 12 bytes to be recognised by its
         // format.
-        let may_have_name = memchr3(b'=', b':', b' ', text).is_some();
+        let may_have_name = signs.has(b'=') || signs.colons > 0 || signs.has(b' ');
         let is_long = text.len() >= 12;
+        let may_have_ipv6 = signs.colons >= 7
+            || signs.colons >= 2 && text.array_windows().any(|pair| pair == b"::");
+        let is_encoded = signs.has(b'%') || signs.has(b'&') || signs.has(b'\\');
         Self {
             token: self.token
                 && (is_encoded
                     || may_have_name
                     || is_long
-                    || memchr3(b'@', b'<', b'.', text).is_some()),
-            email: self.email && (is_encoded || has(b'@')),
-            address: self.address && (is_encoded || has(b'.') || has(b':')),
-            card: self.card && text.len() >= cards::DIGITS_MIN,
+                    || signs.has(b'@')
+                    || signs.has(b'<')
+                    || signs.dots > 0),
+            email: self.email && (is_encoded || signs.has(b'@')),
+            address: self.address && (is_encoded || signs.dots >= 3 || may_have_ipv6),
+            card: self.card
+                && text.len() >= cards::DIGITS_MIN
+                && (is_encoded || signs.digits >= cards::DIGITS_MIN),
             has_escapes: self.has_escapes,
         }
     }
 
     pub(crate) fn is_none(self) -> bool {
         !(self.token || self.email || self.address || self.card || self.has_escapes)
+    }
+}
+
+// === impl Signs ===
+
+impl Signs {
+    fn of(text: &[u8]) -> Self {
+        let mut signs = Self::default();
+        for byte in text {
+            signs.present |= Self::bit(*byte);
+            signs.digits += usize::from(byte.is_ascii_digit());
+            signs.dots += usize::from(*byte == b'.');
+            signs.colons += usize::from(*byte == b':');
+        }
+        signs
+    }
+
+    /// Whether the text has this byte, which must be from the space to the underscore.
+    fn has(&self, sign: u8) -> bool {
+        self.present & Self::bit(sign) != 0
+    }
+
+    fn bit(byte: u8) -> u64 {
+        1_u64.unbounded_shl(byte.wrapping_sub(b' ').into())
     }
 }
 
