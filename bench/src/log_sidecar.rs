@@ -3,9 +3,10 @@
 //! In reading order: `saver` has logs, log-sidecar and a store for them, `rclone` is a client of that
 //! store, and `rsyslog` and `fluent_bit` run the peers. The groups of measurements are `saving` (one
 //! large log), `steady` (a growing log, until `levelling` says that memory is flat), `many_files` (a
-//! drain of 1,000 and of 10,000 files), `memory` (following 10,100 files) and `old_archive` (a start
-//! beside two million objects).
+//! drain of 1,000 and of 10,000 files), `memory` (following 10,100 files), `old_archive` (a start
+//! beside two million objects in the simulated `store`) and `everyday` (searches, `prune` and options).
 
+mod everyday;
 mod fluent_bit;
 mod levelling;
 mod many_files;
@@ -16,6 +17,12 @@ mod rsyslog;
 mod saver;
 mod saving;
 mod steady;
+#[expect(
+    clippy::unwrap_used,
+    reason = "the tests of log-sidecar share this server"
+)]
+#[path = "../../images/log-sidecar/tests/it/old_archive/store.rs"]
+mod store;
 
 use crate::Image;
 
@@ -27,6 +34,7 @@ pub(crate) const IMAGE: Image = Image {
         ("chrt", ""),
         ("zstd", "-V"),
         ("rclone", "version"),
+        ("rg", "-V"),
         ("openssl", "version"),
     ],
     packages: &[testing::seaweed::PACKAGE],
@@ -42,6 +50,7 @@ pub(crate) const IMAGE: Image = Image {
         ("many-files", many_files::run),
         ("memory", memory::run),
         ("old-archive", old_archive::run),
+        ("everyday", everyday::run),
     ],
     soak: None,
 };

@@ -6,7 +6,8 @@
 //!
 //! - For measuring: `machine` assigns cores, `child` starts programs that never outlive the run,
 //!   `usage` reads CPU time and memory from /proc, `load` and `http` generate load for an `address`,
-//!   and `figures` collects the values of all rounds. `supplied` has the peers that the user supplies.
+//!   and `figures` collects the values of all rounds. `everyday` times an operation at two sizes.
+//!   `supplied` has the peers that the user supplies.
 //! - For the results: `report` has everything that was measured, and `headline` chooses the
 //!   ordinary, the best and the worst `comparison`. `page` and `plot` format these three,
 //!   `front_page` puts the ordinary one into the README, `table` formats tables, `origin` says
@@ -25,6 +26,7 @@ mod child;
 mod comparison;
 mod container_init;
 mod documents;
+mod everyday;
 mod figures;
 mod front_page;
 mod headline;

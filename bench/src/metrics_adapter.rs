@@ -4,9 +4,10 @@
 //! In reading order: `programs` starts the programs and reads their metrics, `socket` reads what the
 //! kernel dropped, `blast` generates load, and `java` starts a JVM with beans. The groups of
 //! measurements are `steady` (statsd at a fixed rate), `statsd` (bursts), `memory` (many series),
-//! `otlp` (OpenTelemetry) and `jmx` (beans).
+//! `otlp` (OpenTelemetry), `jmx` (beans) and `everyday` (regex mappings and exponential histograms).
 
 mod blast;
+mod everyday;
 mod java;
 mod jmx;
 mod memory;
@@ -43,6 +44,7 @@ pub(crate) const IMAGE: Image = Image {
         ("otlp", otlp::run),
         ("jmx", jmx::run),
         ("merging", merging::run),
+        ("everyday", everyday::run),
     ],
     soak: None,
 };

@@ -2,10 +2,11 @@
 //! with Celery, whose workers are processes that keep running.
 //!
 //! In reading order: `server` starts the queue and has a client for it. The groups of measurements
-//! are `commands` (a process for each file), `persistent` (one process for many items) and
-//! `takeover` (a queue on Redis gets a new owner).
+//! are `commands` (a process for each file), `persistent` (one process for many items),
+//! `takeover` (a queue on Redis gets a new owner) and `everyday` (reruns, `deps` and large files).
 
 mod commands;
+mod everyday;
 mod persistent;
 mod server;
 mod takeover;
@@ -21,6 +22,7 @@ pub(crate) const IMAGE: Image = Image {
         ("parallel", "--version"),
         ("xargs", "--version"),
         ("redis-server", "--version"),
+        ("ninja", "--version"),
     ],
     packages: &[CELERY_PACKAGE],
     pinned: false,
@@ -33,6 +35,7 @@ pub(crate) const IMAGE: Image = Image {
         ("commands", commands::run),
         ("persistent", persistent::run),
         ("takeover", takeover::run),
+        ("everyday", everyday::run),
     ],
     soak: None,
 };

@@ -1,22 +1,15 @@
 //! Measures a start beside an archive of two million objects, most of which cannot be read.
 
-#[expect(
-    clippy::unwrap_used,
-    reason = "the tests of log-sidecar share this server"
-)]
-#[path = "../../../images/log-sidecar/tests/it/old_archive/store.rs"]
-mod store;
-
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
 use super::saver::Saver;
+use super::store::Store;
 use crate::comparison::Case;
 use crate::figures::measure_in_turn;
 use crate::usage::Memory;
 use crate::{Bench, Program, Report, child, until};
-use store::Store;
 
 const PREFIX: &str = "logs/dt={date}";
 /// Number of logs on the volume, beside an empty one.

@@ -101,7 +101,7 @@ fn request(start: u64, export: u64) -> Vec<u8> {
     sample::request(&resource, (0..METRICS).map(metric).collect())
 }
 
-fn send(address: SocketAddr, body: &[u8]) -> Result<()> {
+pub(super) fn send(address: SocketAddr, body: &[u8]) -> Result<()> {
     let head = format!(
         "POST /v1/metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
          Content-Type: application/x-protobuf\r\nContent-Length: {}\r\n\r\n",

@@ -36,7 +36,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         "Commands run two at a time: `run --each` with `-j 2`, `parallel -j2` and `xargs -P2`.",
     );
 
-    let copies = Case::cost(IMAGE.ordinary, "s").ratio_goal(XARGS, 1.3);
+    let copies = Case::cost(IMAGE.ordinary, "s").ratio_goal(SYNCING_XARGS, 1.0);
     report.record(copies, &measure(bench, Job::Copy)?, "s");
     let nothing = Case::cost("Time to run `true` for each of 2,000 small files", "s");
     report.record(nothing, &measure(bench, Job::Nothing)?, "s");

@@ -138,7 +138,9 @@ pub(super) const BENCHMARKS: &[Package] = &[
         "libnginx-mod-http-js",
         File("/usr/lib/nginx/modules/ngx_http_js_module.so"),
     ),
+    package("ninja-build", Program("ninja")),
     program("rclone"),
+    package("ripgrep", Program("rg")),
     package("rsyslog", Program("rsyslogd")),
 ];
 
