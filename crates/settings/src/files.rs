@@ -6,20 +6,57 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use encoding_rs::{Encoding, UTF_8};
 use rustix::fs::{Access, OFlags};
 
 mod denied;
-mod encoding;
 
 pub use denied::explain_denied;
 
-/// Reads a text file of at most `bytes_max` bytes. Only a regular file is accepted, because reading a named pipe, for
+/// The error for bytes that are not text in the expected encoding.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+#[error("line {line} is not text in {encoding}; save the file as plain text in UTF-8")]
+pub struct NotText {
+    line: usize,
+    encoding: &'static str,
+}
+
+impl From<NotText> for io::Error {
+    fn from(error: NotText) -> Self {
+        Self::new(ErrorKind::InvalidData, error)
+    }
+}
+
+/// Turns bytes into text. A byte order mark of UTF-8 or UTF-16 wins over `encoding`, and is removed.
+///
+/// # Errors
+/// A byte is invalid in the encoding, or is NUL, as in UTF-16 without a mark.
+pub fn decode(bytes: &[u8], encoding: &'static Encoding) -> Result<String, NotText> {
+    let (text, encoding, is_malformed) = encoding.decode(bytes);
+    match text.find(|it| it == '\0' || is_malformed && it == char::REPLACEMENT_CHARACTER) {
+        None => Ok(text.into_owned()),
+        Some(at) => Err(NotText {
+            line: text[..at].split('\n').count(),
+            encoding: encoding.name(),
+        }),
+    }
+}
+
+/// Reads a text file in UTF-8, or in UTF-16 with a byte order mark.
+///
+/// # Errors
+/// As for [`read_bytes`]. The kind of the error is also `InvalidData` if the file is not text.
+pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<String> {
+    Ok(decode(&read_bytes(path, bytes_max)?, UTF_8)?)
+}
+
+/// Reads a file of at most `bytes_max` bytes. Only a regular file is accepted, because reading a named pipe, for
 /// example, could block forever.
 ///
 /// # Errors
-/// The file cannot be read. The kind of the error is `InvalidData` if it is not a regular file or not text, and
-/// `FileTooLarge` if it exceeds the limit.
-pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<String> {
+/// The file cannot be read. The kind of the error is `InvalidData` if it is not a regular file, and `FileTooLarge` if
+/// it exceeds the limit.
+pub fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let nonblocking = OFlags::NONBLOCK.bits().cast_signed();
     let file = File::options()
         .read(true)
@@ -35,7 +72,7 @@ pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<String> {
         let message = format!("longer than {bytes_max} bytes");
         return Err(io::Error::new(ErrorKind::FileTooLarge, message));
     }
-    decode(bytes)
+    Ok(bytes)
 }
 
 /// Finds the file that makes it impossible to create a directory: one that has the directory's name, or the name of
@@ -64,37 +101,6 @@ pub fn ensure_writable(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Decodes a file as UTF-8 or UTF-16, and removes its byte order mark. Notepad and PowerShell may write UTF-16.
-pub(crate) fn decode(bytes: Vec<u8>) -> io::Result<String> {
-    let (unit, mark): (fn([u8; 2]) -> u16, _) = match bytes[..] {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
-            let message = "the text is in UTF-32; save the file as UTF-8";
-            return Err(io::Error::new(ErrorKind::InvalidData, message));
-        }
-        [0xff, 0xfe, ..] => (u16::from_le_bytes, 2),
-        [0xfe, 0xff, ..] => (u16::from_be_bytes, 2),
-        // Without a byte order mark, the zero byte of the first character shows the order (YAML 1.2, section 5.2).
-        [first, 0, ..] if first != 0 => (u16::from_le_bytes, 0),
-        [0, second, ..] if second != 0 => (u16::from_be_bytes, 0),
-        _ => {
-            let text = String::from_utf8(bytes).map_err(|error| {
-                let message = encoding::explain(error.as_bytes(), error.utf8_error().valid_up_to());
-                io::Error::new(ErrorKind::InvalidData, message)
-            })?;
-            return Ok(text
-                .strip_prefix('\u{feff}')
-                .map(str::to_owned)
-                .unwrap_or(text));
-        }
-    };
-    let (pairs, rest) = bytes[mark..].as_chunks();
-    let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
-    text.ok().filter(|_| rest.is_empty()).ok_or_else(|| {
-        let message = "the text is only partly in UTF-16; save the whole file as UTF-8";
-        io::Error::new(ErrorKind::InvalidData, message)
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -110,37 +116,27 @@ mod tests {
     }
 
     #[test]
-    fn utf_8_and_utf_16_are_read_with_and_without_a_byte_order_mark() {
-        let text = "grace: 5s # für später\r\n";
+    fn utf_16_needs_its_byte_order_mark() {
+        let text = "a: 1\r\ngrace: 5s # für später\r\n";
         let with_mark = format!("\u{feff}{text}");
-        let little = |text: &str| {
-            text.encode_utf16()
-                .flat_map(u16::to_le_bytes)
-                .collect::<Vec<_>>()
-        };
-        let big = |text: &str| {
-            text.encode_utf16()
-                .flat_map(u16::to_be_bytes)
-                .collect::<Vec<_>>()
+        let utf_16 = |text: &str, unit: fn(u16) -> [u8; 2]| {
+            Vec::from_iter(text.encode_utf16().flat_map(unit))
         };
         for bytes in [
             text.as_bytes().to_vec(),
             with_mark.as_bytes().to_vec(),
-            little(text),
-            little(&with_mark),
-            big(text),
-            big(&with_mark),
+            utf_16(&with_mark, u16::to_le_bytes),
+            utf_16(&with_mark, u16::to_be_bytes),
         ] {
-            assert_eq!(decode(bytes.clone()).unwrap(), text, "{bytes:?}");
+            assert_eq!(decode(&bytes, UTF_8).unwrap(), text, "{bytes:?}");
         }
-        assert_eq!(decode(Vec::new()).unwrap(), "");
-        let latin1 = decode(b"f\xfcr".to_vec()).unwrap_err().to_string();
-        assert!(latin1.contains("save the file as UTF-8"), "{latin1}");
-        assert!(
-            decode(vec![0xff, 0xfe, b'a'])
-                .unwrap_err()
-                .to_string()
-                .contains("UTF-16")
-        );
+        for (bytes, line) in [
+            (b"a: 1\n# f\xfcr".to_vec(), 2),
+            (utf_16(text, u16::to_le_bytes), 1),
+            (vec![0xff, 0xfe, b'a'], 1),
+            (vec![0xff, 0xfe, 0, 0, b'a', 0, 0, 0], 1),
+        ] {
+            assert_eq!(decode(&bytes, UTF_8).unwrap_err().line, line, "{bytes:?}");
+        }
     }
 }

@@ -9,6 +9,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
+use encoding_rs::UTF_8;
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Span, Tag};
 
 use crate::files::decode;
@@ -87,7 +88,8 @@ pub fn read_file(path: &Path) -> Result<String, ConfigError> {
     if length > FILE_BYTES_MAX {
         return Err(too_long(path, length));
     }
-    std::fs::read(path).and_then(decode).map_err(failed)
+    let bytes = std::fs::read(path).map_err(failed)?;
+    decode(&bytes, UTF_8).map_err(|error| failed(error.into()))
 }
 
 fn too_long(path: &Path, length: u64) -> ConfigError {

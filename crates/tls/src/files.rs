@@ -1,6 +1,5 @@
 //! Reads certificates and private keys from PEM files, and follows the files of a client when they are renewed.
 
-use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -200,20 +199,16 @@ impl Contents {
 
 impl Pem {
     fn read(role: Role, path: &Path) -> Result<Self, FileError> {
-        let bytes = match settings::read_text(path, FILE_BYTES_MAX) {
-            // The comments of a CA bundle may be in any encoding.
-            Err(error) if error.kind() == ErrorKind::InvalidData && path.is_file() => {
-                fs::read(path)
-            }
-            Err(error) if error.kind() == ErrorKind::InvalidData => Err(std::io::Error::other(
-                format!("{error}; save the PEM text in a file, and name that file"),
-            )),
-            text => text.map(String::into_bytes),
-        };
-        let bytes = bytes.map_err(|error| FileError {
-            role,
-            message: format!("cannot read {}: {error}", path.display()),
+        let bytes = settings::read_bytes(path, FILE_BYTES_MAX).map_err(|error| {
+            let remedy = match error.kind() {
+                ErrorKind::InvalidData => "; save the PEM text in a file, and name that file",
+                _ => "",
+            };
+            let message = format!("cannot read {}: {error}{remedy}", path.display());
+            FileError { role, message }
         })?;
+        // The parser would skip a first section that follows a byte order mark.
+        let bytes = bytes.trim_prefix("\u{feff}".as_bytes()).to_vec();
         Ok(Self {
             role,
             path: path.to_owned(),

@@ -95,9 +95,9 @@ fn files_that_cannot_be_read_in_one_way_are_refused_with_line_and_cause() {
         ("--csv", b"Report\na;b\n1;2\n", "title above the header"),
         ("--csv", b"Report,\na,b\n1,2\n", "title above the header"),
         ("--csv", b"a,b;c\n1,2;3\n", "--delimiter"),
-        ("--csv", b"a\nZo\xeb\n", "line 2 is not valid UTF-8"),
-        ("--csv", b"PK\x03\x04\x14\0", ".xlsx"),
-        ("--lines", b"a\0\n\0", "--encoding utf-16le"),
+        ("--csv", b"a\nZo\xeb\n", "line 2 is not text in UTF-8"),
+        ("--csv", b"PK\x03\x04\x14\0", "CSV UTF-8"),
+        ("--lines", b"a\0\n\0", "name its encoding"),
         ("--jsonl", b"{}\n[1]\n", "line 2 is not an object"),
         ("--jsonl", b"{\n\"a\": 1}\n", "line 1 is not valid JSON"),
     ];
