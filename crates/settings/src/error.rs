@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use clap::error::ContextKind;
 
+use crate::pasted;
 use crate::secret::{REDACTED, hide_in_refused, redact_one, redact_setting, secret_name};
 
 /// Where a value came from.
@@ -74,7 +75,12 @@ impl ConfigError {
         if shown.len() < whole.len() {
             shown.push('…');
         }
-        let shown = shown.replace(char::is_control, " ");
+        let visible = |character: char| match character {
+            '\t' | '\n' | '\r' => " ".to_owned(),
+            _ if pasted::is_invisible(character) => character.escape_unicode().to_string(),
+            _ => character.to_string(),
+        };
+        let shown: String = shown.chars().map(visible).collect();
         Self::described(location, key, format!("`{shown}`"), expected)
     }
 

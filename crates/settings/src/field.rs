@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 use serde::de::DeserializeOwned;
 
 pub use self::deserializer::key_names;
-pub(crate) use self::deserializer::{DEFERRED, EXACT_TEXT, FILE_PATH};
+pub(crate) use self::deserializer::{DEFERRED, FILE_PATH};
 use crate::secret::{may_have_secret, secret_name};
 use crate::yaml::{Key, Node, Value};
 use crate::{ConfigError, Environment, Expected, Location, ProcessEnvironment, Secret};
-use crate::{look_alike, number, one_of, path};
+use crate::{number, one_of, path};
 
 /// A value in a YAML file, with the path of keys that leads to it.
 ///
@@ -105,7 +105,6 @@ impl<'a> Field<'a> {
                 return self.unexpected(format!("a secret of {} bytes", text.len()), expected);
             }
             Value::Scalar { text, .. } => {
-                let expected = with_look_alike(expected.into(), text, self.node.column);
                 return ConfigError::new(self.location(), self.some_key(), text, expected);
             }
             other => other.shape(),
@@ -261,7 +260,7 @@ impl<'a> Field<'a> {
     #[must_use]
     pub fn unknown(&self, key: &Key, known: &[&str]) -> ConfigError {
         let location = Location::File(self.file.to_owned(), Some(key.line));
-        let expected = with_look_alike(one_of(&key.text, known), &key.text, key.column);
+        let expected = one_of(&key.text, known);
         ConfigError::new(location, self.some_key(), &key.text, expected)
     }
 
@@ -322,23 +321,6 @@ impl<'a> Field<'a> {
         self.value("a text", |text| Some(text.to_owned()))
     }
 
-    /// Reads a text that another program gets exactly as written, such as an argument or a path.
-    ///
-    /// # Errors
-    /// The value is not a text, or has an invisible character, or one that a word processor has changed.
-    /// In quotes, a text may have all characters.
-    pub fn exact_text(&self) -> Result<String, ConfigError> {
-        let text = self.text()?;
-        let is_plain = matches!(&self.node.value, Value::Scalar { plain: true, .. });
-        if let Some((index, character)) = look_alike::in_argument(&text).filter(|_| is_plain) {
-            let column = self.node.column + index as u64;
-            return Err(self.error(format!(
-                "column {column} has {character}, or put the text into quotes to keep this character"
-            )));
-        }
-        Ok(text)
-    }
-
     /// Converts the text of a scalar with `read`. `expected` describes valid values in the error.
     ///
     /// # Errors
@@ -380,7 +362,7 @@ impl<'a> Field<'a> {
     /// # Errors
     /// The value is not a text, or is a URL or a path of Windows.
     pub fn path(&self) -> Result<PathBuf, ConfigError> {
-        let text = self.exact_text()?;
+        let text = self.text()?;
         let home = ProcessEnvironment.get("HOME");
         let dir = self.file.parent().unwrap_or(Path::new(""));
         let path = path::parse(&text, home.as_deref(), dir);
@@ -424,17 +406,6 @@ impl<'a> Field<'a> {
                 Ok(Some(Secret::from(value.ok_or_else(unset)?)))
             }
         }
-    }
-}
-
-/// Adds a hint to `expected` if the text has a character that is invisible or looks like another one.
-fn with_look_alike(expected: String, text: &str, column: u64) -> String {
-    match look_alike::any(text) {
-        Some((index, character)) => {
-            let column = column + index as u64;
-            format!("{expected}; column {column} has {character}")
-        }
-        None => expected,
     }
 }
 

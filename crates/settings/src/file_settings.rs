@@ -33,10 +33,10 @@ impl FileSettings {
     /// Stores the value or the list of values of `field` for the flag `name`. A null value is ignored.
     ///
     /// # Errors
-    /// The field is neither a scalar nor a list of scalars, or [`Field::exact_text`] refuses a value.
+    /// The field is neither a scalar nor a list of scalars.
     pub fn insert(&mut self, name: &str, field: &Field<'_>) -> Result<(), ConfigError> {
         let text = |item: &Field<'_>| match &item.node().value {
-            Value::Scalar { .. } => item.exact_text(),
+            Value::Scalar { .. } => item.text(),
             _ => {
                 let suggestion = nearest(name, self.sections.iter().map(String::as_str));
                 let wrong = if suggestion.is_empty() { item } else { field };

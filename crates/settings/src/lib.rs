@@ -25,7 +25,7 @@ mod image;
 mod layers;
 
 mod field;
-mod look_alike;
+mod pasted;
 mod spelling;
 pub mod values;
 pub mod yaml;
@@ -52,7 +52,9 @@ pub use field::{Field, key_names};
 pub use file_settings::{
     FileSettings, FileValue, yaml_settings, yaml_settings_beside, yaml_settings_file,
 };
-pub use files::{NotText, decode, ensure_writable, explain_denied, file_in_place_of_dir, read_bytes, read_text};
+pub use files::{
+    NotText, decode, ensure_writable, explain_denied, file_in_place_of_dir, read_bytes, read_text,
+};
 pub use image::Image;
 pub use layers::{flag_value, settable};
 pub use log_format::LogFormat;

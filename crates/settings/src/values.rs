@@ -13,7 +13,7 @@ mod union;
 
 pub use collections::{Deferred, Entries, List, OneOrList, Texts};
 pub use quantities::{Bytes, Number, Time};
-pub use text::{ExactText, FilePath};
+pub use text::FilePath;
 pub use union::Union;
 #[doc(hidden)]
 pub use {

@@ -13,10 +13,7 @@ use encoding_rs::UTF_8;
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Span, Tag};
 
 use crate::files::decode;
-use crate::{ConfigError, Location, look_alike};
-
-mod explain;
-mod lone_dash;
+use crate::{ConfigError, Location, pasted};
 
 /// Size limit of a configuration file. A larger file is probably the wrong one.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -24,13 +21,11 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 const NODES_MAX: usize = 1 << 18;
 const DEPTH_MAX: usize = 64;
 
-/// A YAML value, and the place where it begins.
+/// A YAML value, and the line where it begins.
 #[derive(Clone, Debug)]
 pub struct Node {
     /// Line of the value, counted from 1. For an alias, this is the line of the anchored value.
     pub line: u64,
-    /// Column of its first character, from 1.
-    pub column: u64,
     /// The scalar, list or mapping.
     pub value: Value,
 }
@@ -66,8 +61,6 @@ pub struct Map {
 pub struct Key {
     /// Line, from 1.
     pub line: u64,
-    /// Column of its first character, from 1.
-    pub column: u64,
     /// The key as written.
     pub text: String,
 }
@@ -103,38 +96,31 @@ impl Node {
     /// messages.
     ///
     /// # Errors
-    /// The text is not valid YAML, uses something unsupported such as a custom tag, or has a key that appears twice
-    /// or contains an invisible character.
+    /// The text is not valid YAML, uses something unsupported such as a custom tag, has a key that appears twice,
+    /// or has a character without quotes that a word processor has probably put there.
     pub fn parse(file: &Path, text: &str) -> Result<Self, ConfigError> {
         let (root, problems) = Self::parse_lenient(file, text)?;
         problems.into_iter().next().map_or(Ok(root), Err)
     }
 
-    /// Like [`Node::parse`], but accepts keys that appear twice or contain an invisible character. Returns the
-    /// document and an error for each such key; the caller decides what to do with them.
+    /// Like [`Node::parse`], but accepts keys that appear twice. Returns the document and an error for each such key;
+    /// the caller decides what to do with them.
     ///
     /// # Errors
-    /// The text is not valid YAML, or uses something unsupported such as a custom tag.
+    /// The text is not valid YAML, or has any other of the mistakes that [`Node::parse`] refuses.
     pub fn parse_lenient(file: &Path, text: &str) -> Result<(Self, Vec<ConfigError>), ConfigError> {
         if text.len() as u64 > FILE_BYTES_MAX {
             return Err(too_long(file, text.len() as u64));
         }
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        if let Some(format) = explain::other_format(text) {
-            let message = format!("the file is {format}; save it as plain text");
-            let location = Location::File(file.to_owned(), None);
-            return Err(ConfigError::message(location, message));
-        }
-        let (parsed_text, dashes) = lone_dash::hide(text);
         // Otherwise the parser would buffer comments, and limit their number.
         let options = granit_parser::options! { emit_comments: false };
-        let events = Parser::new_from_str_with_options(&parsed_text, options);
+        let events = Parser::new_from_str_with_options(text, options);
         let anchors = HashMap::new();
         let mut tree = Tree {
             file,
-            text,
             events,
-            dashes,
+            keys: Vec::new(),
             anchors,
             nodes: 0,
             problems: Vec::new(),
@@ -148,11 +134,7 @@ impl Node {
             text: String::new(),
             plain: true,
         };
-        Self {
-            line,
-            column: 1,
-            value,
-        }
+        Self { line, value }
     }
 
     /// Whether the value is null: absent, `~` or `null`.
@@ -202,20 +184,12 @@ pub fn integer(text: &str) -> Option<i128> {
     Some(sign * i128::from_str_radix(&digits.replace('_', ""), radix).ok()?)
 }
 
-/// Where a value or a key begins.
-#[derive(Clone, Copy)]
-struct Place {
-    line: u64,
-    column: u64,
-}
-
 /// Builds the tree of a document from the events of the parser.
 struct Tree<'f, E> {
     file: &'f Path,
-    text: &'f str,
     events: E,
-    /// Indices of the characters that are dashes in the file, and letters for the parser.
-    dashes: Vec<usize>,
+    /// The keys that lead to the value that is being read.
+    keys: Vec<String>,
     anchors: HashMap<usize, Node>,
     nodes: usize,
     problems: Vec<ConfigError>,
@@ -225,7 +199,7 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
     fn document(&mut self) -> Result<Node, ConfigError> {
         let mut root = None;
         loop {
-            let (event, place) = self.next()?;
+            let (event, line) = self.next()?;
             match event {
                 Event::StreamStart { .. }
                 | Event::DocumentEnd { .. }
@@ -233,61 +207,55 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
                 Event::StreamEnd { .. } => break,
                 _ if root.is_some() => {
                     let found = "a second YAML document";
-                    return Err(self.unexpected(place.line, found, "one document a file"));
+                    return Err(self.unexpected(line, found, "one document a file"));
                 }
-                event => root = Some(self.node(event, place, 0)?),
+                event => root = Some(self.node(event, line, 0)?),
             }
         }
         let empty = Node {
             line: 1,
-            column: 1,
             value: Value::Map(Map::default()),
         };
         Ok(root.filter(|root| !root.is_null()).unwrap_or(empty))
     }
 
-    fn next(&mut self) -> Result<(Event<'t>, Place), ConfigError> {
-        let (line, cause) = match self.events.next() {
-            Some(Ok((mut event, span))) => {
-                let place = Place {
-                    line: span.start.line() as u64,
-                    column: span.start.col() as u64 + 1,
-                };
-                if let Event::Scalar {
-                    value: text,
-                    style: ScalarStyle::Plain { .. },
-                    ..
-                } = &mut event
-                {
-                    if span.is_empty() {
-                        // The parser reports an absent value as `~`, but a `~` that the user wrote may be a password.
-                        *text = "".into();
-                    } else if self.dashes.contains(&span.start.index()) {
-                        *text = "-".into();
-                    }
-                }
-                return Ok((event, place));
-            }
-            Some(Err(error)) if matches!(error.kind(), ErrorKind::TabInPlainScalar) => {
-                // The parser marks the start of the value before the tab.
-                let line = explain::next_line_with_tab(self.text, error.marker().line());
-                (
-                    line,
-                    "the line is indented with a tab; use spaces".to_owned(),
-                )
-            }
+    fn next(&mut self) -> Result<(Event<'t>, u64), ConfigError> {
+        let (mut event, span) = match self.events.next() {
+            Some(Ok(next)) => next,
             Some(Err(error)) => {
-                let line = error.marker().line().max(1);
-                (line, explain::explain(self.text, line, &error.info()))
+                let remedy = match error.kind() {
+                    ErrorKind::PlainScalarStartsWithDashFlowIndicator => "; write \"-\" in quotes",
+                    ErrorKind::TabInPlainScalar => "; indent the next line with spaces",
+                    _ => "",
+                };
+                let line = error.marker().line().max(1) as u64;
+                return Err(self.error(line, &format!("not valid YAML: {}{remedy}", error.info())));
             }
-            None => (1, "the document ends too early".to_owned()),
+            None => return Err(self.error(1, "not valid YAML: the document ends too early")),
         };
-        let message = format!("not valid YAML: {cause}");
-        Err(ConfigError::message(self.location(line as u64), message))
+        let line = span.start.line() as u64;
+        if let Event::Scalar {
+            value: text,
+            style: ScalarStyle::Plain { .. },
+            ..
+        } = &mut event
+        {
+            if span.is_empty() {
+                // The parser reports an absent value as `~`, but a `~` that the user wrote may be a password.
+                *text = "".into();
+            }
+            if let Some((index, character)) = pasted::find(text) {
+                let column = span.start.col() + index + 1;
+                let message = format!(
+                    "column {column} has {character}, or put the text into quotes to keep it"
+                );
+                return Err(self.error(line, &message));
+            }
+        }
+        Ok((event, line))
     }
 
-    fn node(&mut self, event: Event<'t>, place: Place, depth: usize) -> Result<Node, ConfigError> {
-        let Place { line, column } = place;
+    fn node(&mut self, event: Event<'t>, line: u64, depth: usize) -> Result<Node, ConfigError> {
         if depth >= DEPTH_MAX {
             let expected = format!("at most {DEPTH_MAX} levels");
             return Err(self.unexpected(line, "values nested too deeply", expected));
@@ -326,11 +294,7 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
             }
         };
         self.count(1, line)?;
-        let node = Node {
-            line,
-            column,
-            value,
-        };
+        let node = Node { line, value };
         if anchor != 0 {
             self.anchors.insert(anchor, node.clone());
         }
@@ -342,7 +306,7 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
         loop {
             match self.next()? {
                 (Event::SequenceEnd { .. }, _) => return Ok(Value::List(items)),
-                (event, place) => items.push(self.node(event, place, depth + 1)?),
+                (event, line) => items.push(self.node(event, line, depth + 1)?),
             }
         }
     }
@@ -352,12 +316,11 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
         let mut indices = HashMap::new();
         let mut merged = Vec::new();
         loop {
-            let (event, place) = self.next()?;
+            let (event, line) = self.next()?;
             if matches!(event, Event::MappingEnd { .. }) {
                 break;
             }
-            let Place { line, column } = place;
-            let (text, plain) = match self.node(event, place, depth + 1)?.value {
+            let (text, plain) = match self.node(event, line, depth + 1)?.value {
                 Value::Scalar { text, plain } => (text, plain),
                 other => {
                     let found = format!("{} as the name of a key", other.shape());
@@ -368,14 +331,10 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
                     return Err(self.unexpected(line, &found, expected));
                 }
             };
-            if plain && let Some((index, character)) = look_alike::hidden(&text) {
-                let location = self.location(line);
-                let column = column + index as u64;
-                let message = format!("column {column} of this line has {character}");
-                self.problems.push(ConfigError::message(location, message));
-            }
-            let (event, value_place) = self.next()?;
-            let value = self.node(event, value_place, depth + 1)?;
+            self.keys.push(text.clone());
+            let (event, value_line) = self.next()?;
+            let value = self.node(event, value_line, depth + 1)?;
+            self.keys.pop();
             if plain && text == "<<" {
                 merged.push(value);
                 continue;
@@ -383,7 +342,7 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
             match indices.entry(text.clone()) {
                 Entry::Vacant(index) => {
                     index.insert(pairs.len());
-                    let key = Key { line, column, text };
+                    let key = Key { line, text };
                     pairs.push((key, value));
                 }
                 Entry::Occupied(index) => {
@@ -393,7 +352,7 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
                     let error =
                         ConfigError::described(location, Some(&text), found, "this key once");
                     self.problems.push(error);
-                    *pair = (Key { line, column, text }, value);
+                    *pair = (Key { line, text }, value);
                 }
             }
         }
@@ -433,6 +392,14 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
 
     fn unexpected(&self, line: u64, found: &str, expected: impl Into<String>) -> ConfigError {
         ConfigError::described(self.location(line), None, found, expected)
+    }
+
+    fn error(&self, line: u64, message: &str) -> ConfigError {
+        let message = match &self.keys[..] {
+            [] => message.to_owned(),
+            keys => format!("{}: {message}", keys.join(".")),
+        };
+        ConfigError::message(self.location(line), message)
     }
 
     fn location(&self, line: u64) -> Location {

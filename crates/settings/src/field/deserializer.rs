@@ -16,7 +16,6 @@ use crate::yaml::{Node, Value};
 
 // Names of the newtypes in `values` that need more than the text of a value.
 pub(crate) const DEFERRED: &str = "Deferred";
-pub(crate) const EXACT_TEXT: &str = "ExactText";
 pub(crate) const FILE_PATH: &str = "FilePath";
 
 /// The deserializer of one value.
@@ -214,7 +213,6 @@ impl<'de> Deserializer<'de> for &Reader<'_> {
     ) -> Result<V::Value, Error> {
         match name {
             DEFERRED => visitor.visit_str(self.field.key.rsplit('.').next().unwrap_or_default()),
-            EXACT_TEXT => visitor.visit_string(self.field.exact_text()?),
             FILE_PATH => visitor.visit_byte_buf(self.field.path()?.into_os_string().into_vec()),
             _ => visitor.visit_newtype_struct(self),
         }

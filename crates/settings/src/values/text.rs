@@ -8,25 +8,13 @@ use std::path::PathBuf;
 use serde::de::{Deserialize, Deserializer, Error, Unexpected, Visitor};
 
 use crate::Expected;
-use crate::field::{EXACT_TEXT, FILE_PATH};
-
-/// A text that another program gets exactly as written: see [`Field::exact_text`](crate::Field::exact_text).
-#[derive(Clone, Debug)]
-pub struct ExactText(pub String);
+use crate::field::FILE_PATH;
 
 /// A path that begins at the directory of the configuration file: see [`Field::path`](crate::Field::path).
 #[derive(Clone, Debug, PartialEq)]
 pub struct FilePath(pub PathBuf);
 
-crate::schema!(ExactText, |generator| generator.subschema_for::<String>());
 crate::schema!(FilePath, |generator| generator.subschema_for::<String>());
-
-impl<'de> Deserialize<'de> for ExactText {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = deserializer.deserialize_newtype_struct(EXACT_TEXT, TextVisitor)?;
-        Ok(Self(text.unwrap_or_default()))
-    }
-}
 
 impl<'de> Deserialize<'de> for FilePath {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

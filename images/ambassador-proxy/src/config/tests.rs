@@ -266,7 +266,7 @@ fn errors_describe_a_wrong_structure() {
         .assert_eq(&refusal("ambassador-proxy:\n  workers: 2\n"));
     expect!["nutcracker.yml:2: ambassador-proxy.workers: found a list, expected one value"]
         .assert_eq(&refusal("ambassador-proxy:\n  workers: [2]\n"));
-    expect!["nutcracker.yml:2: not valid YAML: unclosed bracket '['"]
+    expect!["nutcracker.yml:2: alpha.listen: not valid YAML: unclosed bracket '['"]
         .assert_eq(&refusal("alpha:\n  listen: [\n"));
     expect![
         "nutcracker.yml:2: not valid YAML: tabs disallowed within this context (block indentation)"

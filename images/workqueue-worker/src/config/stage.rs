@@ -144,8 +144,7 @@ fn run_of_stage(stage: &Field<'_>, mode: ModeName) -> Result<Option<Run>, Config
     if words.is_empty() {
         return Err(stage.at("run").invalid_value(COMMAND));
     }
-    let command = words.into_iter().map(|word| word.0).collect();
-    run(stage, command, mode).map(Some)
+    run(stage, words, mode).map(Some)
 }
 
 fn need(text: String) -> Need {
@@ -193,7 +192,7 @@ fn run(stage: &Field<'_>, command: Vec<String>, mode: Mode) -> Result<Run, Confi
 
 /// Splits an entry of `deps` into the part that the user wrote, and the directory at which it starts.
 fn dep(field: &Field<'_>) -> Result<Dep, ConfigError> {
-    let text = field.exact_text()?;
+    let text = field.text()?;
     if text.is_empty() {
         return Err(field.invalid_value("a file, a directory or a glob"));
     }
@@ -213,7 +212,7 @@ fn dep(field: &Field<'_>) -> Result<Dep, ConfigError> {
 
 /// Reads `publish`. Returns the encoded directory, and the bucket if the value is a URL.
 fn publish_target(field: &Field<'_>) -> Result<(String, Option<Bucket>), ConfigError> {
-    let Some(url) = field.exact_text().ok().filter(|text| bucket::is_url(text)) else {
+    let Some(url) = field.text().ok().filter(|text| bucket::is_url(text)) else {
         let FilePath(dir) = field.deserialize()?;
         return Ok((encoded_path(&dir), None));
     };

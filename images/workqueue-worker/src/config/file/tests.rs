@@ -123,7 +123,7 @@ fn configuration_errors_name_their_location() {
         ("stages:\n  a: {run: sort a | uniq}", "[sh, -c, \"…\"]"),
         (
             "stages:\n  a: {run: [split, –number=4]}",
-            "column 20 has the dash",
+            "column 20 has a typographic dash",
         ),
         (
             "stages:\n  a: {run: [x], timeout: 90}",

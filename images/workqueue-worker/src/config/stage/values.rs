@@ -1,7 +1,7 @@
 //! Reads single values of a stage, such as conditions, rates and commands.
 
 use management::duration::millis;
-use management::settings::values::{ExactText, Time};
+use management::settings::values::Time;
 use management::settings::{Expected, scalar, words};
 use queue::pipeline::{Condition, Property};
 use serde::Deserialize;
@@ -19,7 +19,7 @@ const CPUS: &str = "a number of CPUs, such as 0.5";
 /// A command is a list. Any other value gives an error that says how to write the list.
 #[derive(Deserialize)]
 pub(super) enum CommandValue {
-    List(Vec<ExactText>),
+    List(Vec<String>),
     Text(NotAList),
 }
 
