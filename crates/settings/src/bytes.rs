@@ -12,55 +12,19 @@ mod tests;
 
 const UNITS: [(&str, u32); 5] = [("", 0), ("K", 10), ("M", 20), ("G", 30), ("T", 40)];
 
-/// Limit of digits after the decimal point. With more, the computation could overflow 64 bits.
-const FRACTION_DIGITS_MAX: usize = 6;
-
 /// Reads a number of bytes. Returns `None` if the text is not a number, has an unknown unit, or exceeds 64 bits.
 #[must_use]
 pub fn parse(text: &str) -> Option<u64> {
     let text = text.trim();
-    let text = text.strip_prefix('+').unwrap_or(text);
-    let number_end = text
-        .find(|c: char| !c.is_ascii_digit() && c != '.')
-        .unwrap_or(text.len());
-    let (number, unit) = text.split_at(number_end);
-    let shift = shift(unit.trim_start())?;
-
-    let Some((whole, fraction)) = number.split_once('.') else {
-        return number.parse::<u64>().ok()?.checked_mul(1 << shift);
-    };
-    // A fraction needs a unit larger than a byte.
-    if shift == 0 || fraction.len() > FRACTION_DIGITS_MAX {
+    // The library would round a fraction of a byte, and so read `64.000` as 64.
+    let has_unit = text.to_ascii_uppercase().contains(['K', 'M', 'G', 'T']);
+    if text.contains('.') && !has_unit {
         return None;
     }
-    let digits = u32::try_from(fraction.len()).ok()?;
-    let whole = whole.parse::<u64>().ok()?.checked_mul(1 << shift)?;
-    let part = (fraction.parse::<u64>().ok()? << shift) / 10_u64.pow(digits);
-    whole.checked_add(part)
-}
-
-/// The power of two that a unit stands for, in any spelling: `M`, `Mi`, `MB`, `MiB`, `megabytes`.
-fn shift(unit: &str) -> Option<u32> {
-    let unit = unit.to_ascii_lowercase();
-    match unit.strip_suffix('s').unwrap_or(&unit) {
-        "byte" => return Some(0),
-        "kilobyte" | "kibibyte" => return Some(10),
-        "megabyte" | "mebibyte" => return Some(20),
-        "gigabyte" | "gibibyte" => return Some(30),
-        "terabyte" | "tebibyte" => return Some(40),
-        _ => {}
-    }
-    // The `i` of `Mi` or `MiB` is valid only after the letter of a unit.
-    let short = unit.strip_suffix('b').unwrap_or(&unit);
-    let letter = match short.strip_suffix('i') {
-        Some("") => return None,
-        Some(letter) => letter,
-        None => short,
-    };
-    UNITS
-        .iter()
-        .find(|(name, _)| name.eq_ignore_ascii_case(letter))
-        .map(|(_, shift)| *shift)
+    parse_size::Config::new()
+        .with_binary()
+        .parse_size(text)
+        .ok()
 }
 
 /// Writes a number of bytes with the largest unit that needs no fraction. [`parse`] can read the result.

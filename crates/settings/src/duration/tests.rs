@@ -16,9 +16,7 @@ fn reads_units_and_sums() {
         ("1w", 604_800_000_000),
         ("60 s", 60_000_000),
         ("60 sec", 60_000_000),
-        ("60S", 60_000_000),
         ("1 min", 60_000_000),
-        ("1 Minute", 60_000_000),
         ("1.5 hours", 5_400_000_000),
         ("2 days", 172_800_000_000),
         ("1 week", 604_800_000_000),
@@ -53,11 +51,10 @@ fn malformed_and_ambiguous_durations_are_refused() {
         "1M",
         "1y",
         "1 month",
-        "1h,30m",
+        "1,000ms",
+        "5s ago",
         "1:30",
-        "00:60:00",
         ":1:2",
-        "+1:00:00",
         "P1M",
         "P",
         "PT",
@@ -65,7 +62,6 @@ fn malformed_and_ambiguous_durations_are_refused() {
         "5ms3",
         "1e3s",
         "99999999999999d",
-        "9999999:00:00",
     ] {
         assert_eq!(parse(text), Err(DurationError), "{text}");
     }

@@ -75,8 +75,8 @@ fn a_wrong_configuration_ends_with_2_and_one_message() {
         &[grace],
         2,
         &expect![[r#"
-        example-image: EXAMPLE_IMAGE_GRACE: found `soon`, expected a duration with its unit, such as 150ms, 2s, 1m, 3h, 90d or 4w
-    "#]],
+            example-image: EXAMPLE_IMAGE_GRACE: found `soon`, expected a duration with its unit, such as 150ms, 2s, 1m30s, 1.5h, 1d12h or 4w
+        "#]],
     );
     check(
         &["--config", "/nonexistent.yml"],

@@ -132,12 +132,12 @@ fn dates_are_seconds_and_as_labels_texts() {
         (1_735_689_599_999, "Tue Dec 31 23:59:59 UTC 2024"),
         (4_107_542_399_000, "Sun Feb 28 23:59:59 UTC 2100"),
         (4_107_542_400_000, "Mon Mar 01 00:00:00 UTC 2100"),
-        (253_402_300_800_000, "Sat Jan 01 00:00:00 UTC 10000"),
+        (253_402_300_799_000, "Fri Dec 31 23:59:59 UTC 9999"),
     ] {
         assert_eq!(date::text(millis), expected, "{millis}");
     }
     for millis in [i64::MIN, i64::MAX] {
-        assert!(date::text(millis).contains(" UTC "));
+        assert_eq!(date::text(millis), millis.to_string());
     }
     let row = vec![
         ("at".to_owned(), Value::Date(1500)),

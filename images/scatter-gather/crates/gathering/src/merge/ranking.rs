@@ -10,7 +10,6 @@ use std::cmp::Ordering;
 use std::collections::HashSet;
 use std::ops::Range;
 
-
 use super::error::MergeError;
 use super::instant::Instant;
 use crate::decimal::{Decimal, non_finite};
@@ -107,7 +106,7 @@ enum Rank<'k> {
 enum Scalar<'k> {
     Boolean(bool),
     Text(&'k str),
-    Time(Instant<'k>),
+    Time(Instant),
     NegativeInfinity,
     Number(Decimal<'k>),
     Infinity,
@@ -226,7 +225,8 @@ impl<'r> Ranking<'r> {
             let end = best.get(count - 1).copied();
             let room = candidates_max(count) - best.len();
             self.with_ranks(end.as_slice(), |end_ranks| {
-                let is_better = |row: &usize| end.is_none() || self.compare_with(*row, end_ranks).is_lt();
+                let is_better =
+                    |row: &usize| end.is_none() || self.compare_with(*row, end_ranks).is_lt();
                 best.extend(rows.by_ref().filter(is_better).take(room));
             });
             best = self.sorted(&best);
@@ -238,7 +238,8 @@ impl<'r> Ranking<'r> {
 
     /// Compares two rows by their values.
     pub(super) fn compare(&self, one: usize, other: usize) -> Ordering {
-        let compare = |field| self.with_rank(other, field, |other| self.compare_field(one, field, other));
+        let compare =
+            |field| self.with_rank(other, field, |other| self.compare_field(one, field, other));
         first_difference((0..self.by.len()).map(compare))
     }
 
@@ -276,7 +277,10 @@ impl<'r> Ranking<'r> {
             let ranks_at = |position: usize| &ranks[position * width..][..width];
             positions.sort_by(|&one, &other| self.compare_ranks(ranks_at(one), ranks_at(other)));
         });
-        positions.into_iter().map(|position| rows[position]).collect()
+        positions
+            .into_iter()
+            .map(|position| rows[position])
+            .collect()
     }
 
     /// Calls `work` with the ranks of all fields of these rows. They borrow from values that exist only meanwhile.
@@ -285,7 +289,10 @@ impl<'r> Ranking<'r> {
         for &row in rows {
             values.extend((0..self.by.len()).map(|field| self.values.sort_value(row, field)));
         }
-        let keys: Vec<_> = values.iter().map(|value| key_of(value.as_deref())).collect();
+        let keys: Vec<_> = values
+            .iter()
+            .map(|value| key_of(value.as_deref()))
+            .collect();
 
         let mut ranks = Vec::with_capacity(keys.len());
         let fields = self.by.iter().zip(&self.columns).cycle();
@@ -318,7 +325,9 @@ impl<'r> Ranking<'r> {
 }
 
 fn first_difference(mut orderings: impl Iterator<Item = Ordering>) -> Ordering {
-    orderings.find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
+    orderings
+        .find(|ordering| ordering.is_ne())
+        .unwrap_or(Ordering::Equal)
 }
 
 /// Maximum number of entries that [`Ranking::best`] stores to find the first `count`.
