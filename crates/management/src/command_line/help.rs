@@ -1,27 +1,20 @@
 //! Responds to `-h` with one screen, and to `--help` with everything.
 //!
-//! The pages are laid out only after clap has found a request for help, so a normal start does not pay for them. clap's
-//! own layout cannot shorten the list of commands, and its wrapping splits `[env: NAME]`, which scripts search for.
+//! The entries are selected only after clap has found a request for help, so a normal start does not pay for that.
 
 mod hidden;
 mod outline;
 mod page;
-mod text;
 
 use std::ffi::OsString;
 
 use clap::Command;
 use clap::error::ErrorKind;
-use rustix::termios::tcgetwinsize;
 use settings::Image;
 
 pub use self::hidden::{hide, show_only};
 pub use self::outline::{Example, Outline};
-use self::page::{Layout, Length};
-
-/// The width in a pipe, and the limit in a terminal, because longer lines are hard to read.
-const COLUMNS_MAX: usize = 100;
-const COLUMNS_MIN: usize = 40;
+use self::page::{Length, Selection};
 
 /// Replaces clap's page in `error` if `argv` requests help, and returns other errors unchanged.
 ///
@@ -45,26 +38,15 @@ pub(super) fn lay_out(
 
     command.build();
     debug_assert_eq!(outline.unknown_name(&command), None);
-    let layout = Layout {
+    let selection = Selection {
         outline,
         image,
         length,
-        columns: columns(),
     };
     // The error does not name the subcommand. So each one gets its page, and clap selects again.
-    layout
+    selection
         .apply(command)
         .try_get_matches_from(argv)
         .err()
         .unwrap_or(error)
-}
-
-fn columns() -> usize {
-    // In `--help | less`, only standard error is the terminal.
-    let size = tcgetwinsize(std::io::stdout()).or_else(|_| tcgetwinsize(std::io::stderr()));
-    match size {
-        // The terminal of a new container may have no size yet.
-        Ok(size) if size.ws_col > 0 => usize::from(size.ws_col).clamp(COLUMNS_MIN, COLUMNS_MAX),
-        _ => COLUMNS_MAX,
-    }
 }

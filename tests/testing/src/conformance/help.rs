@@ -70,8 +70,10 @@ fn check_layout(program: &Path, command: &[&str]) {
     }
 }
 
+/// The width of a page without its usage, which clap does not wrap.
 fn width(page: &str) -> usize {
-    page.lines().map(|line| line.chars().count()).max().unwrap()
+    let lines = page.lines().filter(|line| !line.starts_with("Usage: "));
+    lines.map(|line| line.chars().count()).max().unwrap()
 }
 
 /// The subcommands that a page of the help lists.

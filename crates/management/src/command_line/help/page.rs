@@ -1,17 +1,16 @@
-//! Lays out the help of a command from its clap definition.
+//! Selects and groups the entries of a help page, which clap then lays out.
 
-use clap::builder::{PossibleValue, StyledStr};
 use clap::{Arg, ArgAction, Command};
 use settings::Image;
 
 use super::outline::Outline;
-use super::text::{BELOW_NAME, Text, wrap};
 
 /// The subcommands of all images, which follow an image's own in this order.
 const SHARED_COMMANDS: [&str; 4] = ["check", "ctl", "healthcheck", "help"];
 /// A page with at most this many flags needs neither a selection nor groups.
 const FEW_FLAGS: usize = 12;
-const OPTIONS: &str = "Options";
+/// Longer lines are hard to read.
+const COLUMNS_MAX: usize = 100;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Length {
@@ -22,215 +21,146 @@ pub(super) enum Length {
 }
 
 /// The settings that all pages of a binary share.
-pub(super) struct Layout<'a> {
+pub(super) struct Selection<'a> {
     pub(super) outline: &'a Outline,
     pub(super) image: Option<&'a Image>,
     pub(super) length: Length,
-    pub(super) columns: usize,
 }
 
-#[derive(Clone, Copy, PartialEq)]
-enum Level {
-    Top,
-    Subcommand,
-}
-
+/// The page of the image itself, or of one of its subcommands.
 struct Page<'a> {
-    layout: &'a Layout<'a>,
-    command: &'a Command,
-    level: Level,
+    selection: &'a Selection<'a>,
+    subcommand: Option<String>,
+    has_many_flags: bool,
 }
 
-// === impl Layout ===
+// === impl Selection ===
 
-impl Layout<'_> {
-    /// Gives a built command and all its subcommands their pages.
+impl Selection<'_> {
+    /// Prepares the pages of a built command and of all its subcommands.
     pub(super) fn apply(&self, command: Command) -> Command {
-        self.apply_at(Level::Top, command)
+        self.apply_to(command, None)
     }
 
-    fn apply_at(&self, level: Level, mut command: Command) -> Command {
-        let usage = command.render_usage().to_string();
+    fn apply_to(&self, mut command: Command, subcommand: Option<String>) -> Command {
+        let flags = command
+            .get_arguments()
+            .filter(|arg| !arg.is_hide_set() && !arg.is_positional());
         let page = Page {
-            layout: self,
-            command: &command,
-            level,
+            selection: self,
+            subcommand,
+            has_many_flags: flags.count() > FEW_FLAGS,
         };
-        let text = page.render(&usage);
+        if let Some(ending) = page.ending(&command) {
+            command = command.after_help(ending);
+        }
         command
-            .override_help(text)
-            .mut_subcommands(|it| self.apply_at(Level::Subcommand, it))
+            .max_term_width(COLUMNS_MAX)
+            .mut_args(|arg| page.entry(arg))
+            .mut_subcommands(|subcommand| {
+                let name = subcommand.get_name().to_owned();
+                self.listed(self.apply_to(subcommand, Some(name)))
+            })
+    }
+
+    /// Places a subcommand in the list of its parent.
+    fn listed(&self, command: Command) -> Command {
+        let name = command.get_name();
+        let is_rare = name == "help" || self.outline.rare_commands.contains(&name);
+        let is_hidden = command.is_hide_set() || is_rare && self.length == Length::Short;
+        let shared = SHARED_COMMANDS.iter().position(|shared| *shared == name);
+        let order = shared.map_or(command.get_display_order(), |position| 1000 + position);
+        command.hide(is_hidden).display_order(order)
     }
 }
 
 // === impl Page ===
 
 impl Page<'_> {
-    fn render(&self, usage: &str) -> String {
-        let mut text = Text::new(self.layout.columns);
-        let about = match self.command.get_long_about() {
-            Some(about) if !self.is_short() && self.level == Level::Subcommand => Some(about),
-            _ => self.command.get_about(),
-        };
-        text.paragraph("", &plain(about));
-        text.line("");
-        text.paragraph("Usage: ", usage.trim_start_matches("Usage: "));
-
-        self.add_commands(&mut text);
-        let visible = self
-            .command
-            .get_arguments()
-            .filter(|arg| !arg.is_hide_set())
-            .filter(|arg| !(self.is_short() && arg.is_hide_short_help_set()));
-        let (positionals, mut flags): (Vec<_>, Vec<_>) =
-            visible.partition(|arg| arg.is_positional());
-        self.add_arguments(&mut text, "Arguments", &positionals);
-        flags.sort_by_key(|arg| (is_built_in(arg), self.belongs_to_image(arg)));
-        self.add_flags(&mut text, flags);
-
-        if let Some(image) = self.layout.image {
-            self.add_examples(&mut text, image);
+    fn entry(&self, mut arg: Arg) -> Arg {
+        arg = arg.next_line_help(self.selection.length == Length::Long);
+        if arg.is_positional() {
+            return arg;
         }
-        if let Some(note) = self.command.get_after_help() {
-            text.line("");
-            text.paragraph("", &note.to_string());
+        if matches!(arg.get_action(), ArgAction::Help) {
+            let help = match self.selection.length {
+                Length::Short => "Print help; use --help to see everything",
+                Length::Long => "Print help; use -h for a summary",
+            };
+            return arg.help(help).long_help(help);
         }
-        text.finish()
+        if self.selection.length == Length::Short {
+            let is_hidden = arg.is_hide_set() || self.has_many_flags && !self.is_common(&arg);
+            return arg
+                .hide(is_hidden)
+                .help_heading(None)
+                .hide_possible_values(true);
+        }
+        if !self.belongs_to_image(&arg) {
+            return arg;
+        }
+
+        let mut groups = self.selection.outline.groups.iter();
+        if let Some((heading, _)) = groups.find(|(_, names)| is_among(&arg, names)) {
+            arg = arg.help_heading(*heading);
+        }
+        if let (Some(image), Some(long)) = (self.selection.image, arg.get_long()) {
+            let help = arg
+                .get_long_help()
+                .or(arg.get_help())
+                .cloned()
+                .unwrap_or_default();
+            // In a line of its own, wrapping does not split the note, which scripts search for.
+            let help = format!("{help}\n[env: {}]", image.variable(long));
+            arg = arg.help(help.clone()).long_help(help);
+        }
+        arg
     }
 
-    fn add_commands(&self, text: &mut Text) {
-        let mut commands: Vec<_> = self
-            .command
-            .get_subcommands()
-            .filter(|it| !it.is_hide_set())
-            .collect();
-        commands.sort_by_key(|it| {
-            let shared = SHARED_COMMANDS
-                .iter()
-                .position(|name| *name == it.get_name());
-            (shared, it.get_display_order())
-        });
+    /// The paragraphs after the flags.
+    fn ending(&self, command: &Command) -> Option<String> {
+        let Selection {
+            outline,
+            image,
+            length,
+        } = self.selection;
+        let mut paragraphs = Vec::new();
+        if *length == Length::Short
+            && self.subcommand.is_none()
+            && !outline.rare_commands.is_empty()
+        {
+            paragraphs.push(format!(
+                "More commands: {}",
+                outline.rare_commands.join(", ")
+            ));
+        }
 
-        let mut rows = Vec::new();
-        let mut rare = Vec::new();
-        for command in commands {
-            let name = command.get_name();
-            if !self.is_short() {
-                rows.push((name.to_owned(), plain(command.get_about())));
-            } else if self.layout.outline.rare_commands.contains(&name) {
-                rare.push(name);
-            } else if name != "help" {
-                rows.push((name.to_owned(), first_sentence(command.get_about())));
+        let mut examples = String::new();
+        for example in outline.examples {
+            let first_word = example.arguments.split(' ').next();
+            if let Some(image) = image
+                && (self.subcommand.is_none() || self.subcommand.as_deref() == first_word)
+            {
+                examples += &format!(
+                    "\n  # {}\n  {} {}",
+                    example.purpose, image.name, example.arguments
+                );
             }
-        }
-        text.table("Commands", &rows);
-        if !rare.is_empty() {
-            text.line("");
-            text.paragraph("More commands: ", &rare.join(", "));
-        }
-    }
-
-    fn add_flags(&self, text: &mut Text, mut flags: Vec<&Arg>) {
-        if flags.len() <= FEW_FLAGS {
-            self.add_arguments(text, OPTIONS, &flags);
-        } else if self.is_short() {
-            flags.retain(|arg| self.is_common(arg));
-            self.add_arguments(text, "Common options", &flags);
-        } else {
-            self.add_groups(text, flags);
-        }
-    }
-
-    /// Adds the groups of a subcommand, then those of the image, then the flags that all images share.
-    fn add_groups(&self, text: &mut Text, mut flags: Vec<&Arg>) {
-        let mut headings = vec![OPTIONS];
-        let own = flags.iter().filter(|arg| !self.belongs_to_image(arg));
-        headings.extend(own.filter_map(|arg| arg.get_help_heading()));
-        headings.extend(
-            self.layout
-                .outline
-                .groups
-                .iter()
-                .map(|(heading, _)| *heading),
-        );
-        headings.extend(flags.iter().filter_map(|arg| arg.get_help_heading()));
-
-        for heading in headings {
-            let group: Vec<_> = flags
-                .extract_if(.., |arg| self.heading(arg) == heading)
-                .collect();
-            self.add_arguments(text, heading, &group);
-        }
-    }
-
-    fn add_arguments(&self, text: &mut Text, heading: &str, args: &[&Arg]) {
-        if self.is_short() {
-            let rows: Vec<_> = args.iter().map(|arg| (name(arg), summary(arg))).collect();
-            text.table(heading, &rows);
-        } else if !args.is_empty() {
-            text.heading(heading);
-            for arg in args {
-                text.line(format!("  {}", name(arg)));
-                text.paragraph(BELOW_NAME, &description(arg));
-                text.paragraph(BELOW_NAME, &self.notes(arg).join(" "));
-            }
-        }
-    }
-
-    fn add_examples(&self, text: &mut Text, image: &Image) {
-        const COMMENT: &str = "  # ";
-
-        let mut examples: Vec<_> = self.layout.outline.examples.iter().collect();
-        if self.level == Level::Subcommand {
-            examples.retain(|it| it.arguments.split(' ').next() == Some(self.command.get_name()));
         }
         if !examples.is_empty() {
-            text.heading("Examples");
+            paragraphs.push(format!("Examples:{examples}"));
         }
-        for example in examples {
-            for line in wrap(example.purpose, self.layout.columns - COMMENT.len()) {
-                text.line(format!("{COMMENT}{line}"));
-            }
-            text.line(format!("  {} {}", image.name, example.arguments));
-        }
-    }
-
-    /// The variable, the default, the aliases and the possible values of an argument.
-    fn notes(&self, arg: &Arg) -> Vec<String> {
-        let mut notes = Vec::new();
-        if let Some(image) = self.layout.image
-            && let Some(long) = arg.get_long()
-            && self.belongs_to_image(arg)
-        {
-            notes.push(format!("[env: {}]", image.variable(long)));
-        }
-        notes.extend(default_note(arg));
-        for alias in arg.get_visible_aliases().unwrap_or_default() {
-            notes.push(format!("[alias: --{alias}]"));
-        }
-        let values = possible_values(arg);
-        if !values.is_empty() {
-            let names: Vec<_> = values.iter().map(PossibleValue::get_name).collect();
-            notes.push(format!("[possible values: {}]", names.join(", ")));
-        }
-        notes
-    }
-
-    fn heading<'a>(&self, arg: &'a Arg) -> &'a str {
-        let mut groups = self.layout.outline.groups.iter();
-        match groups.find(|(_, names)| is_among(arg, names)) {
-            Some((heading, _)) if self.belongs_to_image(arg) => heading,
-            _ => arg.get_help_heading().unwrap_or(OPTIONS),
-        }
+        paragraphs.extend(command.get_after_help().map(ToString::to_string));
+        (!paragraphs.is_empty()).then(|| paragraphs.join("\n\n"))
     }
 
     fn is_common(&self, arg: &Arg) -> bool {
-        let outline = self.layout.outline;
+        let outline = self.selection.outline;
         if outline.common_flags.is_empty() || arg.get_short().is_some() {
             return true;
         }
         let mut selections = outline.subcommand_flags.iter();
-        match selections.find(|(name, _)| *name == self.command.get_name()) {
+        match selections.find(|(name, _)| Some(*name) == self.subcommand.as_deref()) {
             Some((_, names)) => is_among(arg, names),
             None => !self.belongs_to_image(arg) || is_among(arg, outline.common_flags),
         }
@@ -238,86 +168,11 @@ impl Page<'_> {
 
     /// Whether a flag is a setting of the image, and not one of a subcommand.
     fn belongs_to_image(&self, arg: &Arg) -> bool {
-        !is_built_in(arg) && (self.level == Level::Top || arg.is_global_set())
+        let is_built_in = matches!(arg.get_action(), ArgAction::Help | ArgAction::Version);
+        !is_built_in && (self.subcommand.is_none() || arg.is_global_set())
     }
-
-    fn is_short(&self) -> bool {
-        self.layout.length == Length::Short
-    }
-}
-
-fn is_built_in(arg: &Arg) -> bool {
-    matches!(arg.get_action(), ArgAction::Help | ArgAction::Version)
 }
 
 fn is_among(arg: &Arg, names: &[&str]) -> bool {
     arg.get_long().is_some_and(|long| names.contains(&long))
-}
-
-/// Returns a name such as `-o, --output <FILE>`, with the long names of all flags aligned.
-fn name(arg: &Arg) -> String {
-    match (arg.get_short(), arg.get_long()) {
-        (Some(short), Some(_)) => format!("-{short}, {arg}"),
-        (None, Some(_)) => format!("    {arg}"),
-        (_, None) => arg.to_string(),
-    }
-}
-
-fn summary(arg: &Arg) -> String {
-    if matches!(arg.get_action(), ArgAction::Help) {
-        return "Print help; use --help to see everything".to_owned();
-    }
-    let help = plain(arg.get_help());
-    match default_note(arg) {
-        Some(default) => format!("{help} {default}"),
-        None => help,
-    }
-}
-
-fn description(arg: &Arg) -> String {
-    if matches!(arg.get_action(), ArgAction::Help) {
-        return "Print help; use -h for a summary".to_owned();
-    }
-    let mut lines = vec![plain(arg.get_long_help().or(arg.get_help()))];
-    for value in possible_values(arg) {
-        if let Some(help) = value.get_help() {
-            lines.push(format!("* {}: {help}", value.get_name()));
-        }
-    }
-    lines.join("\n")
-}
-
-fn default_note(arg: &Arg) -> Option<String> {
-    let values: Vec<_> = arg
-        .get_default_values()
-        .iter()
-        .map(|it| it.to_string_lossy())
-        .collect();
-    if values.is_empty() || arg.is_hide_default_value_set() || !arg.get_action().takes_values() {
-        return None;
-    }
-    let values = values.join(" ");
-    let shown = if values.is_empty() { "\"\"" } else { &values };
-    Some(format!("[default: {shown}]"))
-}
-
-fn possible_values(arg: &Arg) -> Vec<PossibleValue> {
-    if arg.is_hide_possible_values_set() {
-        return Vec::new();
-    }
-    let mut values = arg.get_possible_values();
-    values.retain(|value| !value.is_hide_set());
-    values
-}
-
-fn first_sentence(text: Option<&StyledStr>) -> String {
-    plain(text)
-        .split(". ")
-        .next()
-        .unwrap_or_default()
-        .to_owned()
-}
-
-fn plain(text: Option<&StyledStr>) -> String {
-    text.map(ToString::to_string).unwrap_or_default()
 }
