@@ -41,7 +41,7 @@ pub use operator_tools::api::RELOAD;
 pub use operator_tools::command_output::COMMAND_OUTPUT;
 pub use operator_tools::inspect::{HELPER_ARGUMENT, was_helper};
 pub use operator_tools::{
-    API_VERSION, Progress, Wrapped, ctl, facts, healthcheck, outcomes, pod, pod_page, published,
+    API_VERSION, Wrapped, ctl, facts, healthcheck, outcomes, pod, pod_page, progress, published,
     volumes,
 };
 pub use processes::{machine_memory_bytes, memory_bytes};

@@ -36,7 +36,7 @@ pub mod volumes;
 mod client;
 pub mod ctl;
 pub mod healthcheck;
-mod progress;
+pub mod progress;
 pub mod published;
 
 pub use config_endpoint::ConfigEndpoint;
@@ -45,5 +45,4 @@ pub use fact_sources::FactSources;
 pub use metrics_endpoint::MetricsEndpoint;
 pub use network_endpoint::NetworkEndpoint;
 pub use process_info::{API_VERSION, ProcessInfo};
-pub use progress::Progress;
 pub use wrapped::{Wrapped, WrappedProgram};

@@ -8,7 +8,6 @@ mod keys;
 mod limits;
 mod ls;
 mod margins;
-mod meter;
 mod prune;
 mod read;
 mod recent_dirs;
@@ -237,7 +236,6 @@ async fn report_silence(counters: &Counters) -> ! {
 
 /// Prints a line to standard error. Standard output has only results.
 fn print_note(line: &str) {
-    meter::erase();
     // A closed standard error must not make the command fail.
-    let _ = writeln!(io::stderr(), "{line}");
+    let _ = management::progress::above(|| writeln!(io::stderr(), "{line}"));
 }

@@ -1,28 +1,23 @@
 //! Prints the output of commands and messages and, on a terminal, a progress bar below them.
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use management::duration;
-use parking_lot::Mutex;
+use management::progress::{self, Meter};
 
 use crate::exec::Streams;
 use crate::print;
 
 const BAR_CHARS: u64 = 20;
-/// Pause between two drawings of the bar.
-const REDRAW_EVERY: Duration = Duration::from_millis(200);
-/// Moves the cursor to the beginning of the line, and clears the line.
-const CLEAR: &str = "\r\x1b[K";
-const UP: &str = "\x1b[A";
-/// A line that the terminal has wrapped could not be cleared.
-const WRAP_OFF: &str = "\x1b[?7l";
-const WRAP_ON: &str = "\x1b[?7h";
 
 pub(crate) struct Display {
     /// Without a terminal there is no bar.
     pub(crate) is_terminal: bool,
-    bar: Mutex<Bar>,
+    bar: Meter,
+    /// When this call began to process files, and how many were left then.
+    start: OnceLock<(Instant, u64)>,
 }
 
 /// How far a run has come.
@@ -36,22 +31,14 @@ pub(crate) struct Counts {
     pub(crate) awaited: Option<String>,
 }
 
-#[derive(Default)]
-struct Bar {
-    /// The visible text; empty if there is no bar on the screen.
-    text: String,
-    drawn: Option<Instant>,
-    /// When this call began to process files, and how many were left then.
-    start: Option<(Instant, u64)>,
-}
-
 // === impl Display ===
 
 impl Default for Display {
     fn default() -> Self {
         Self {
             is_terminal: io::stderr().is_terminal(),
-            bar: Mutex::default(),
+            bar: Meter::for_text(),
+            start: OnceLock::new(),
         }
     }
 }
@@ -64,10 +51,7 @@ impl Display {
 
     /// Prints the output of a command as it is.
     pub(crate) fn output(&self, text: &str) {
-        let bar = self.bar.lock();
-        bar.clear();
         print::note(text);
-        bar.draw();
     }
 
     /// Passes on the output of a command in one piece, to standard output and standard error. The standard
@@ -79,20 +63,20 @@ impl Display {
         if streams.stdout.is_empty() && streams.stderr.is_empty() {
             return Ok(());
         }
-        let bar = self.bar.lock();
-        bar.clear();
-        let written = if has_result {
-            streams.stdout.copy_to(&mut io::stdout().lock())
-        } else {
-            Ok(())
-        };
-        // There may be no reader.
-        let _ = streams.stderr.copy_to(&mut io::stderr().lock());
-        let ends_line = streams.stdout.ends_line() && streams.stderr.ends_line();
-        if !ends_line && !bar.text.is_empty() {
-            print::note("");
-        }
-        bar.draw();
+        let written = progress::above(|| {
+            let written = if has_result {
+                streams.stdout.copy_to(&mut io::stdout().lock())
+            } else {
+                Ok(())
+            };
+            // There may be no reader.
+            let _ = streams.stderr.copy_to(&mut io::stderr().lock());
+            let ends_line = streams.stdout.ends_line() && streams.stderr.ends_line();
+            if !ends_line && self.start.get().is_some() {
+                let _ = writeln!(io::stderr());
+            }
+            written
+        });
         match written {
             // `run --each … | head` has read as much as it wants.
             Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
@@ -105,51 +89,19 @@ impl Display {
         if !self.is_terminal {
             return;
         }
-        let mut bar = self.bar.lock();
-        let (started, left_at_start) = *bar.start.get_or_insert((Instant::now(), counts.left));
-        if bar.drawn.is_some_and(|at| at.elapsed() < REDRAW_EVERY) {
-            return;
-        }
+        let (started, left_at_start) = self.start.get_or_init(|| (Instant::now(), counts.left));
         let ended = left_at_start.saturating_sub(counts.left);
-        let text = bar_text(counts, ended, started.elapsed());
-        bar.clear();
-        bar.text = text;
-        bar.drawn = Some(Instant::now());
-        bar.draw();
+        self.show(bar_text(counts, ended, started.elapsed()));
     }
 
     /// Replaces the bar by a text, which may have several lines.
     pub(crate) fn show(&self, text: String) {
-        let mut bar = self.bar.lock();
-        if bar.text != text {
-            bar.clear();
-            bar.text = text;
-            bar.draw();
-        }
+        self.bar.show(text);
     }
 
     /// Removes the bar at the end of the run.
     pub(crate) fn finish(&self) {
-        let mut bar = self.bar.lock();
-        bar.clear();
-        bar.text.clear();
-    }
-}
-
-// === impl Bar ===
-
-impl Bar {
-    fn clear(&self) {
-        if !self.text.is_empty() {
-            let lines_above = format!("{UP}{CLEAR}").repeat(self.text.matches('\n').count());
-            let _ = write!(io::stderr(), "{CLEAR}{lines_above}");
-        }
-    }
-
-    fn draw(&self) {
-        if !self.text.is_empty() {
-            let _ = io::stderr().write_all(format!("{WRAP_OFF}{}{WRAP_ON}", self.text).as_bytes());
-        }
+        self.bar.finish();
     }
 }
 

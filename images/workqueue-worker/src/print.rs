@@ -6,6 +6,8 @@
 use std::fmt::Display;
 use std::io::{self, Write};
 
+use management::progress;
+
 /// Prints a line to standard output, which programs read.
 pub(crate) fn result(line: impl Display) -> io::Result<()> {
     io::stdout().write_all(format!("{line}\n").as_bytes())
@@ -14,7 +16,7 @@ pub(crate) fn result(line: impl Display) -> io::Result<()> {
 /// Prints a line to standard error, which people read.
 pub(crate) fn note(line: impl Display) {
     // There may be no reader.
-    let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
+    let _ = progress::above(|| io::stderr().write_all(format!("{line}\n").as_bytes()));
 }
 
 /// Prints a sentence for people. Standard output is for programs.

@@ -11,10 +11,10 @@ mod untimed;
 use std::io;
 
 use anyhow::Result;
+use management::progress::Meter;
 
 use super::StoreCommand;
 use super::keys::KeyPattern;
-use super::meter::Meter;
 use super::read::{Part, take_objects};
 use super::request::Request;
 use crate::config::args::CatArgs;

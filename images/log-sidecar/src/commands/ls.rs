@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use anyhow::Result;
+use management::progress::Meter;
 use management::rfc3339;
 use serde_json::json;
 use tailing::archive::Object;
@@ -12,7 +13,6 @@ use tailing::generation::unescaped;
 use timestamps::WallMs;
 
 use super::StoreCommand;
-use super::meter::Meter;
 use super::select::Selection;
 use super::walk::{Need, Opened, Piece, Walk};
 use crate::config::args::LsArgs;

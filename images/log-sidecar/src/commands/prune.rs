@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use anyhow::Result;
-use management::Progress;
+use management::progress::Progress;
 use serde_json::json;
 use tailing::archive::Saved;
 
@@ -93,7 +93,10 @@ impl StoreCommand<'_> {
 
         // Seals are deleted last. If the command is interrupted, a seal still shows how many objects are missing.
         let ended = pieces.iter().filter(|piece| piece.is_last());
-        let seals: Vec<&str> = ended.flat_map(|piece| &piece.saved.seal_keys).map(String::as_str).collect();
+        let seals: Vec<&str> = ended
+            .flat_map(|piece| &piece.saved.seal_keys)
+            .map(String::as_str)
+            .collect();
         Ok(self.store.delete_all(&seals).await?)
     }
 

@@ -10,7 +10,7 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, ensure};
 use flate2::write::GzEncoder;
-use management::Progress;
+use management::progress::Progress;
 use timestamps::WallNs;
 
 use super::cat::{Notes, Printer};

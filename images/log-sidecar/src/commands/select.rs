@@ -7,13 +7,13 @@ use std::hash::{BuildHasher, RandomState};
 use anyhow::Result;
 use jiff::Timestamp;
 use management::ConfigError;
+use management::progress::Meter;
 use management::settings::Location;
 use tailing::archive::GenerationKey;
 
 use super::catalog::{Catalog, Position};
 use super::limits::Limits;
 use super::margins::earliest_upload;
-use super::meter::Meter;
 use super::request::Request;
 use super::streams::one_of_nearest;
 use super::{StoreCommand, print_note, recent_dirs};
@@ -47,14 +47,24 @@ impl StoreCommand<'_> {
     }
 
     /// Like [`StoreCommand::listed_of`], but may leave out generations from before the window of a request.
-    pub(super) async fn listed_for(&self, request: &Request<'_>, owners: &Owners<'_>) -> Result<Selection> {
+    pub(super) async fn listed_for(
+        &self,
+        request: &Request<'_>,
+        owners: &Owners<'_>,
+    ) -> Result<Selection> {
         // With `date-from: lines`, a line without a timestamp stays with the line before it, however old that is.
         let may_skip = request.since > Timestamp::MIN
             && request.line_times().is_some()
             && self.config.date_from == DateFrom::Upload;
         if may_skip {
             let store = &self.config.store;
-            let dirs = recent_dirs::since(&self.store, store.root(), &store.prefix, earliest_upload(request)).await;
+            let dirs = recent_dirs::since(
+                &self.store,
+                store.root(),
+                &store.prefix,
+                earliest_upload(request),
+            )
+            .await;
             let selection = self.listed_in(&dirs).await;
             match selection.and_then(|selection| self.of_owners(selection, owners)) {
                 // A stream or pod that has only older logs is not misspelt.
@@ -76,13 +86,7 @@ impl StoreCommand<'_> {
             all_streams.borrow_mut().insert(key.stream.clone());
             self.streams.contains(&key.stream)
         };
-        let catalog = Catalog::list(
-            &self.store,
-            dirs,
-            Limits::new(),
-            is_wanted,
-        )
-        .await?;
+        let catalog = Catalog::list(&self.store, dirs, Limits::new(), is_wanted).await?;
         self.require_streams(&all_streams.into_inner())?;
         let positions = catalog.positions().collect();
         Ok(Selection { catalog, positions })

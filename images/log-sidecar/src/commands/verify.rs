@@ -7,7 +7,7 @@ use std::io::Read;
 
 use anyhow::{Context, Result};
 use futures_util::TryStreamExt;
-use management::Progress;
+use management::progress::Progress;
 use tailing::archive::Saved;
 use tailing::digest::{Digest, Sha256};
 use tailing::generation::{GenerationId, Phase};

@@ -13,12 +13,12 @@ use std::rc::Rc;
 
 use anyhow::Result;
 use futures_util::{StreamExt, stream};
+use management::progress::Meter;
 use tailing::archive::REQUESTS;
 use timestamps::WallNs;
 
 use super::catalog::Position;
 use super::margins::earliest_upload;
-use super::meter::Meter;
 use super::read::{FileNames, skip_if_distant, timestamp};
 use super::request::Request;
 use super::select::Selection;

@@ -95,6 +95,7 @@ fn progress_appears_only_on_a_terminal() {
         &["export", &dir],
     ] {
         let output = child::through(&on_terminal, &rig.command(args))
+            .env("TERM", "xterm")
             .output()
             .unwrap();
         assert!(

@@ -84,7 +84,7 @@ impl Submitter {
     ) -> Result<Receipt> {
         let files: Vec<&Input> = batch.inputs.iter().map(|at| &inputs[*at]).collect();
         let mut receipt = Receipt::default();
-        let mut progress = management::Progress::new("files submitted", files.len());
+        let mut progress = management::progress::Progress::new("files submitted", files.len());
         let blob_dir = unique_name();
         let mut sent = 0;
         loop {

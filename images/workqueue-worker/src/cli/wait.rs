@@ -111,7 +111,7 @@ impl QueueCommand {
         let started = Instant::now();
         let mut last_change = Instant::now();
         let mut last_explained = Instant::now();
-        let mut progress = management::Progress::new("items ended", 0);
+        let mut progress = management::progress::Progress::new("items ended", 0);
         // Each reason for waiting is printed once, and again if it comes back.
         let mut printed_reasons = Vec::new();
         let mut tally = Tally::default();

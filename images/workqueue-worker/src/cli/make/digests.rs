@@ -15,7 +15,7 @@ pub(super) fn identify(files: &mut [Input], state: &Path) -> Result<()> {
     let total = files.len();
     let mut cache = DigestCache::load(state.join(side_files::INPUT_FINGERPRINTS));
     let mut occurrences: HashMap<u64, u64> = HashMap::with_capacity(total);
-    let mut progress = management::Progress::new("inputs compared", total);
+    let mut progress = management::progress::Progress::new("inputs compared", total);
 
     for (index, input) in files.iter_mut().enumerate() {
         // Two directories of one call may have files with the same name.
