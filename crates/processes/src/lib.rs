@@ -5,16 +5,20 @@
 //! - [`MountTable`] lists the mounts that this process sees.
 //! - [`own_binary`] copies the image's binary into another container, and starts it again as a supervisor.
 //! - [`descendants`] finds and kills all processes that a command has started.
+//! - [`supervisor`], [`descriptors`] and [`exit_code`] are the parts that all supervisors share.
 
 #![forbid(unsafe_code)]
 
 mod cgroup;
 pub mod descendants;
+pub mod descriptors;
+pub mod exit_code;
 mod list;
 mod memory;
 mod mounts;
 pub mod own_binary;
 mod stat;
+pub mod supervisor;
 
 pub use cgroup::Cgroup;
 pub use list::{is_own_namespace, pids};

@@ -11,6 +11,7 @@ use std::sync::LazyLock;
 
 use nix::errno::Errno;
 use process_wrap::std::{CommandWrap, ProcessSession, PropagateThreadDeath, ResetSigmask};
+use processes::exit_code::{NOT_EXECUTABLE, NOT_FOUND};
 use rustix::fs::Access;
 use rustix::process::{Pid, parent_process_death_signal, set_parent_process_death_signal};
 
@@ -95,7 +96,7 @@ pub(crate) fn find(name: &OsStr) -> Result<PathBuf, NotStarted> {
         NotStarted {
             path: name.into(),
             reason,
-            code: 127,
+            code: NOT_FOUND,
             is_at_limit: false,
         }
     })
@@ -189,7 +190,11 @@ impl NotStarted {
         Self {
             path: path.to_owned(),
             reason,
-            code: if is_missing { 127 } else { 126 },
+            code: if is_missing {
+                NOT_FOUND
+            } else {
+                NOT_EXECUTABLE
+            },
             is_at_limit: limits::is_reached(error),
         }
     }

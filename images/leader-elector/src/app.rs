@@ -65,7 +65,7 @@ enum LeaseStore {
 pub fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     if let [first, command @ ..] = arguments.as_slice()
-        && first == supervisor::NAME
+        && first == processes::supervisor::NAME
     {
         return supervisor::main(command);
     }

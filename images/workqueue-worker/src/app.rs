@@ -83,7 +83,7 @@ pub fn main() -> ExitCode {
     let mut arguments = std::env::args_os().skip(1);
     if arguments
         .next()
-        .is_some_and(|first| first == supervisor::NAME)
+        .is_some_and(|first| first == processes::supervisor::NAME)
     {
         return supervisor::main(arguments.next()).into();
     }

@@ -3,7 +3,6 @@
 //! The parent of the command is another process of this binary, the [`supervisor`]. When the command exits, the
 //! supervisor kills all processes that the command has started, also daemons.
 
-mod descriptors;
 mod local;
 mod log;
 pub(crate) mod memory;

@@ -1,14 +1,11 @@
 //! The messages between `exec` and its supervisor. No call waits, because the other process may be frozen.
 
-use std::io::{self, IoSlice, IoSliceMut};
-use std::mem::MaybeUninit;
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
+use processes::descriptors;
 use rustix::io::Errno;
-use rustix::net::{
-    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, SocketFlags, SocketType, recv, recvmsg, sendmsg, socketpair,
-};
+use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, recv, socketpair};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -89,37 +86,17 @@ pub(super) fn open(
         None,
     )?;
     let files: Vec<_> = [stdin].into_iter().chain(lock).collect();
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
-    let mut control = SendAncillaryBuffer::new(&mut space);
-    control.push(SendAncillaryMessage::ScmRights(&files));
-    let text = serde_json::to_vec(&policy)?;
-    sendmsg(
-        &own_socket,
-        &[IoSlice::new(&text)],
-        &mut control,
-        SEND_FLAGS,
-    )?;
+    descriptors::send(&own_socket, &serde_json::to_vec(&policy)?, &files)?;
     Ok((own_socket, supervisor_socket))
 }
 
 /// Reads the first message, which [`open`] has sent.
 pub(super) fn accept(socket: impl AsFd) -> io::Result<Assignment> {
     let mut text = [0; MESSAGE_BYTES_MAX];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
-    let mut control = RecvAncillaryBuffer::new(&mut space);
-    let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC;
-    let message = recvmsg(
-        socket,
-        &mut [IoSliceMut::new(&mut text)],
-        &mut control,
-        flags,
-    )?;
-
-    let Some(RecvAncillaryMessage::ScmRights(mut files)) = control.drain().next() else {
-        return Err(Errno::BADMSG.into());
-    };
+    let (length, files) = descriptors::receive(socket, &mut text)?;
+    let mut files = files.into_iter();
     Ok(Assignment {
-        policy: serde_json::from_slice(&text[..message.bytes])?,
+        policy: serde_json::from_slice(&text[..length])?,
         stdin: files.next().ok_or(Errno::BADMSG)?,
         lock: files.next(),
     })

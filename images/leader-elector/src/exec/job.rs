@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use jiff::Timestamp;
+use processes::exit_code::KILLED;
 use raft_leases::Boottime;
 use reqwest::RequestBuilder;
 use tokio::sync::watch;
@@ -26,7 +27,7 @@ use super::leadership::Leadership;
 use super::living_leader::LeaderWatch;
 use super::network::NetworkWatch;
 use super::ping::Pinger;
-use super::program::{KILLED, StartFailure};
+use super::program::StartFailure;
 use super::sidecar::Sidecar;
 use super::signals::{Signals, Stop};
 use super::state_file::PublishedState;

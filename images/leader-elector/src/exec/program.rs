@@ -1,21 +1,17 @@
-//! Looks for the program of a command, and chooses exit codes as a shell does.
+//! Looks for the program of a command, and explains why it cannot be started.
 
 use std::ffi::OsStr;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use processes::exit_code::{self, NOT_EXECUTABLE};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
-use rustix::process::WaitStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::config::ExecConfig;
 
-/// Exit code of a command that `SIGKILL` has terminated.
-pub(super) const KILLED: u8 = 128 + 9;
-const NOT_FOUND: u8 = 127;
-const NOT_EXECUTABLE: u8 = 126;
 /// Where the C library looks for programs if `PATH` is not set.
 const DEFAULT_SEARCH_PATH: &str = "/bin:/usr/bin";
 
@@ -28,10 +24,7 @@ pub(super) struct StartFailure {
 
 impl StartFailure {
     pub(super) fn new(program: &OsStr, error: &io::Error) -> Self {
-        let exit_code = match error.kind() {
-            ErrorKind::NotFound => NOT_FOUND,
-            _ => NOT_EXECUTABLE,
-        };
+        let exit_code = exit_code::of_start_error(error);
         let program = program.to_string_lossy();
         Self {
             exit_code,
@@ -82,18 +75,4 @@ fn check_file(path: &Path) -> Result<(), Errno> {
         return Err(Errno::ISDIR);
     }
     access(path, Access::EXEC_OK)
-}
-
-/// The exit code that a shell reports for a process that has exited.
-pub(super) fn exit_code(status: WaitStatus) -> u8 {
-    if let Some(signal) = status.terminating_signal() {
-        return exit_code_of_signal(signal);
-    }
-    let code = status.exit_status();
-    code.and_then(|code| u8::try_from(code).ok())
-        .unwrap_or(KILLED)
-}
-
-pub(super) fn exit_code_of_signal(signal: i32) -> u8 {
-    u8::try_from(128 + signal).unwrap_or(KILLED)
 }

@@ -12,8 +12,6 @@ use rustix::process::{WaitOptions, wait};
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{self, SignalKind};
 
-use super::program::exit_code_of_signal;
-
 /// Signals that keep their usual effect on `exec`: those of job control, and those that report its own faults.
 const NOT_PASSED: [Signal; 13] = [
     Signal::SIGABRT,
@@ -91,7 +89,7 @@ impl EarlySignal {
             return;
         }
         for signal in [Signal::SIGTERM as i32, Signal::SIGINT as i32] {
-            let exit_code = exit_code_of_signal(signal).into();
+            let exit_code = processes::exit_code::of_signal(signal).into();
             // This fails only for signals that cannot be caught.
             let _ = signal_hook::flag::register_usize(signal, Arc::clone(&self.0), exit_code);
         }
@@ -156,7 +154,7 @@ impl Signals {
             if let Event::Signal(signal) = self.next().await?
                 && signal.is_stop_request
             {
-                return Ok(exit_code_of_signal(signal.number));
+                return Ok(processes::exit_code::of_signal(signal.number));
             }
         }
     }

@@ -6,7 +6,8 @@
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::process::ExitCode;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
 
 use management::huge_pages;
@@ -14,20 +15,16 @@ use nix::sys::signal::{SigSet, Signal as NixSignal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::{self, getpgid, getpgrp, getsid};
 use process_wrap::std::{CommandWrap, ResetSigmask};
-use processes::descendants;
+use processes::{descendants, exit_code, supervisor};
 use raft_leases::Boottime;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{
-    Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, setsid, wait,
-};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, setsid, wait};
 use rustix_libc_wrappers::process::SignalExt;
 
 use super::channel::{self, Assignment, Received, SupervisorEvent, SupervisorRequest};
 use super::deadlines::Deadlines;
-use super::program::{self, StartFailure};
+use super::program::StartFailure;
 
-/// First argument of a process that is a supervisor.
-pub(crate) const NAME: &str = "supervise";
 /// Longest sleep until a deadline, because timers stop while the machine sleeps.
 pub(super) const SLEEP_MAX: Duration = Duration::from_millis(250);
 
@@ -78,9 +75,7 @@ fn supervise(command: &[OsString]) -> io::Result<()> {
         stdin,
         lock: _lock,
     } = channel::accept(io::stdin())?;
-    set_child_subreaper(Some(getpid()))?;
-    // The kernel would name this process `exe`, after the link through which it was started.
-    let _ = rustix::thread::set_name(c"supervise");
+    supervisor::take_role()?;
     let sigchld = SigSet::from(NixSignal::SIGCHLD);
     sigchld.thread_block()?;
     let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
@@ -169,7 +164,7 @@ impl Supervisor {
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
             if self.command == Some(pid) {
                 self.command = None;
-                exit_code = Some(program::exit_code(status));
+                exit_code = Some(exit_code::of_status(ExitStatus::from_raw(status.as_raw())));
             }
         }
 

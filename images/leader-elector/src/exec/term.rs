@@ -12,6 +12,7 @@ use anyhow::{Context, Result};
 use management::huge_pages;
 use processes::{descendants, own_binary};
 use raft_leases::Boottime;
+use processes::exit_code::KILLED;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait, waitpid};
 use tokio::io::Interest;
 use tokio::net::UnixDatagram;
@@ -23,7 +24,7 @@ use super::channel::{self, Policy, Received, SupervisorEvent, SupervisorRequest}
 use super::deadlines::Deadlines;
 use super::leadership::Leadership;
 use super::network::NetworkWatch;
-use super::program::{KILLED, StartFailure};
+use super::program::StartFailure;
 use super::signals::{Event, PassedSignal, Signals};
 use super::supervisor::{self, SLEEP_MAX};
 use crate::IMAGE;
@@ -108,7 +109,7 @@ impl Term {
         let other_children = descendants::children();
         let mut command = own_binary::command(IMAGE.name);
         command
-            .arg(supervisor::NAME)
+            .arg(processes::supervisor::NAME)
             .args(&config.command)
             .env_remove(PING_VARIABLE)
             .stdin(supervisor_socket);

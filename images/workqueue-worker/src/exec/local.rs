@@ -135,7 +135,7 @@ impl Local {
             Some(SupervisorEvent::NotStarted(reason)) => Err(NotStarted(reason).into()),
             Some(SupervisorEvent::Invalid(reason)) => Err(io::Error::other(reason)),
             Some(SupervisorEvent::Starting | SupervisorEvent::Started(_)) => {
-                Ok(self.ended_with(supervisor::KILLED))
+                Ok(self.ended_with(processes::exit_code::KILLED))
             }
             Some(SupervisorEvent::Ended { code, .. }) => Ok(self.ended_with(code)),
         }
@@ -143,7 +143,9 @@ impl Local {
 
     fn ended_with(&self, code: u8) -> Ended {
         match code {
-            supervisor::KILLED if oom::kills().unwrap_or(0) > self.oom_kills => Ended::OutOfMemory,
+            processes::exit_code::KILLED if oom::kills().unwrap_or(0) > self.oom_kills => {
+                Ended::OutOfMemory
+            }
             code => Ended::Exit(code),
         }
     }
@@ -184,7 +186,7 @@ impl SupervisorProcess {
     fn start() -> io::Result<Self> {
         let (socket, supervisor_socket) = UnixStream::pair()?;
         let mut command = own_binary::command(IMAGE.name);
-        command.arg(supervisor::NAME);
+        command.arg(processes::supervisor::NAME);
         if management::huge_pages::is_own_setting() {
             command.arg(supervisor::RESTORE_HUGE_PAGES);
         }

@@ -9,11 +9,12 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::net::UnixStream;
 
+use processes::descriptors;
 use queue::name::{decoded, encoded, encoded_path};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-use super::{Spawn, descriptors};
+use super::Spawn;
 
 /// Maximum size of a request. Linux does not accept as many arguments and variables.
 const REQUEST_BYTES_MAX: u32 = 64 * 1024 * 1024;

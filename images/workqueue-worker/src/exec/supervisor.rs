@@ -26,6 +26,7 @@ use management::huge_pages;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 use processes::descendants::{PEEK, has_children, kill_and_reap};
+use processes::exit_code::{self, KILLED, NOT_EXECUTABLE};
 use queue::Usage;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
@@ -39,8 +40,6 @@ use wait4::{ResUse, Wait4};
 use super::record::{Exit, ExitReport};
 use super::{Spawn, is_not_offered, prompt, spawn_request, timespec};
 
-/// First argument of a process that is a supervisor.
-pub(crate) const NAME: &str = "supervise";
 /// Second argument of a supervisor whose parent has turned huge pages off. Commands get the host's setting back.
 pub(super) const RESTORE_HUGE_PAGES: &str = "--restore-huge-pages";
 /// Stands for the input file of a command that reads the stream from its worker.
@@ -49,13 +48,8 @@ pub(super) const FORWARDED: &str = "-";
 pub(super) const TERMINATE: &[u8] = b"t";
 /// Control message to send `SIGKILL` to the command.
 pub(super) const KILL: &[u8] = b"k";
-/// Exit code of a command that `SIGKILL` has ended.
-pub(super) const KILLED: u8 = 128 + 9;
 /// How long a command may run after its last item.
 const EXIT_GRACE: Duration = Duration::from_millis(500);
-/// Exit codes of shells for a program that does not exist, or that cannot be run.
-const NOT_FOUND: u8 = 127;
-const NOT_RUN: u8 = 126;
 /// `EX_TEMPFAIL` of sysexits.h.
 const TRY_AGAIN: u8 = 75;
 /// Errors with which the machine refuses a process, memory, a descriptor or room on the disk.
@@ -129,10 +123,8 @@ pub(crate) fn main(flag: Option<OsString>) -> u8 {
 }
 
 fn serve() -> io::Result<()> {
-    // Commands also run where the kernel refuses these three settings.
-    let _ = set_child_subreaper(Some(getpid()));
-    // The kernel would name this process `exe`, after the link through which it was started.
-    let _ = rustix::thread::set_name(c"supervise");
+    // Commands also run where the kernel refuses these settings.
+    let _ = processes::supervisor::take_role();
     // When the memory is full, the kernel kills commands before it kills the worker.
     let _ = std::fs::write("/proc/self/oom_score_adj", "500");
 
@@ -206,9 +198,8 @@ fn start_failed(error: &anyhow::Error, mut stderr: &File) -> SupervisorEvent {
 
     // The worker may have ended.
     let _ = stderr.write_all(format!("{}: {error:#}\n", crate::IMAGE.name).as_bytes());
-    let is_missing = number == Some(Errno::NOENT);
     SupervisorEvent::Ended {
-        code: if is_missing { NOT_FOUND } else { NOT_RUN },
+        code: cause.map_or(NOT_EXECUTABLE, exit_code::of_start_error),
         is_reusable: true,
     }
 }
@@ -247,7 +238,7 @@ impl Supervisor {
             let _ = control.write_all(&text);
         }
         SupervisorEvent::Ended {
-            code: code(ended.status),
+            code: exit_code::of_status(ended.status),
             is_reusable: !has_children(),
         }
     }
@@ -366,11 +357,4 @@ pub(crate) fn adopt_orphans() -> Result<()> {
              a command leaves",
         ),
     }
-}
-
-fn code(status: ExitStatus) -> u8 {
-    let signal = || status.signal().map(|signal| 128 + signal);
-    let code = status.code().or_else(signal);
-    code.and_then(|code| u8::try_from(code).ok())
-        .unwrap_or(KILLED)
 }

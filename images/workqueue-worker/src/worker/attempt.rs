@@ -22,6 +22,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result, bail, ensure};
 use command_quoting::NameInProgram;
 use management::duration::{self, millis};
+use processes::exit_code;
 use queue::name::{decoded_path, is_inside, numbered};
 use queue::pipeline::{self, ExitMeaning, Kind, Mode, Run, Stage};
 use queue::{Beat, Content, Failure, File, Item, ItemId, Outcome, Usage, Verdict, ask};
@@ -55,7 +56,7 @@ const LOG_TAIL_BYTES: usize = 4 * 1024;
 /// `EX_DATAERR` of sysexits.h.
 const BAD_DATA: u8 = 65;
 /// Exit codes of shells for a program that cannot be run, or that does not exist.
-const NOT_RUN: [u8; 2] = [126, 127];
+const NOT_RUN: [u8; 2] = [exit_code::NOT_EXECUTABLE, exit_code::NOT_FOUND];
 /// File with the whole output of the command, for stages that keep it.
 const LOG: &str = "log";
 /// Errors of the system that another machine may not have.

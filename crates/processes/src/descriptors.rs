@@ -14,7 +14,10 @@ use rustix::net::{
 const SPACE_BYTES: usize = rustix::cmsg_space!(ScmRights(4));
 
 /// Sends bytes, and up to four descriptors with them. Returns how many bytes were sent.
-pub(super) fn send(socket: impl AsFd, bytes: &[u8], files: &[BorrowedFd<'_>]) -> io::Result<usize> {
+///
+/// # Errors
+/// The socket is closed, or is full and does not block.
+pub fn send(socket: impl AsFd, bytes: &[u8], files: &[BorrowedFd<'_>]) -> io::Result<usize> {
     let mut space = [MaybeUninit::uninit(); SPACE_BYTES];
     let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(files));
@@ -26,7 +29,10 @@ pub(super) fn send(socket: impl AsFd, bytes: &[u8], files: &[BorrowedFd<'_>]) ->
 
 /// Receives a message of [`send`]. Returns the number of bytes, and the descriptors. The kernel drops descriptors
 /// that exceed the limit of this process.
-pub(super) fn receive(socket: impl AsFd, bytes: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
+///
+/// # Errors
+/// The socket is broken, or is empty and does not block.
+pub fn receive(socket: impl AsFd, bytes: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
     let mut space = [MaybeUninit::uninit(); SPACE_BYTES];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let mut slices = [IoSliceMut::new(bytes)];
