@@ -38,27 +38,17 @@ pub fn signal(signal: Signal, spared: &[Pid]) {
     if !has_children() {
         return;
     }
-    let mut children_by_parent = children_by_parent();
-    let mut targets = children_by_parent.remove(&getpid()).unwrap_or_default();
-    targets.retain(|pid| !spared.contains(pid));
-    while let Some(pid) = targets.pop() {
+    for (pid, _) in of(getpid(), |pid, _| !spared.contains(&pid)) {
         // The process may have exited just now.
         let _ = kill_process(pid, signal);
-        targets.extend(children_by_parent.remove(&pid).unwrap_or_default());
     }
 }
 
 /// The signals that have stopped descendants of this process.
 #[must_use]
 pub fn stop_signals() -> Vec<i32> {
-    let mut children_by_parent = children_by_parent();
-    let mut pending = children_by_parent.remove(&getpid()).unwrap_or_default();
-    let mut signals = Vec::new();
-    while let Some(pid) = pending.pop() {
-        signals.extend(Stat::of(pid).and_then(|stat| stat.stop_signal));
-        pending.extend(children_by_parent.remove(&pid).unwrap_or_default());
-    }
-    signals
+    let all = of(getpid(), |_, _| true).into_iter();
+    all.filter_map(|(_, stat)| stat.stop_signal).collect()
 }
 
 /// Whether this process has a child. A child that has exited counts until it is reaped.
@@ -74,15 +64,28 @@ pub fn children() -> Vec<Pid> {
     if !has_children() {
         return Vec::new();
     }
-    children_by_parent().remove(&getpid()).unwrap_or_default()
+    let is_child = |_, stat: &Stat| stat.parent == Some(getpid());
+    of(getpid(), is_child)
+        .into_iter()
+        .map(|(pid, _)| pid)
+        .collect()
 }
 
-fn children_by_parent() -> HashMap<Pid, Vec<Pid>> {
-    let mut children_by_parent: HashMap<Pid, Vec<Pid>> = HashMap::new();
+/// All descendants of a process, each parent before its children. A process for which `is_wanted` is false is left
+/// out with its descendants.
+pub fn of(root: Pid, is_wanted: impl Fn(Pid, &Stat) -> bool) -> Vec<(Pid, Stat)> {
+    let mut children: HashMap<Option<Pid>, Vec<(Pid, Stat)>> = HashMap::new();
     for pid in pids() {
-        if let Some(parent) = Stat::of(pid).and_then(|stat| stat.parent) {
-            children_by_parent.entry(parent).or_default().push(pid);
+        if let Some(stat) = Stat::of(pid).filter(|stat| is_wanted(pid, stat)) {
+            children.entry(stat.parent).or_default().push((pid, stat));
         }
     }
-    children_by_parent
+
+    let mut found = children.remove(&Some(root)).unwrap_or_default();
+    let mut next = 0;
+    while let Some(&(parent, _)) = found.get(next) {
+        found.extend(children.remove(&Some(parent)).unwrap_or_default());
+        next += 1;
+    }
+    found
 }

@@ -1,6 +1,5 @@
 //! Reads the tree of processes from `/proc`.
 
-use std::collections::HashMap;
 use std::fs;
 
 use processes::Stat;
@@ -100,20 +99,12 @@ pub(crate) fn descendants(root: Pid, is_wanted: impl Fn(&Process) -> bool) -> Ve
     if !are_visible() {
         return Vec::new();
     }
-    let mut children: HashMap<Option<Pid>, Vec<Process>> = HashMap::new();
-    for process in all().filter(is_wanted) {
-        children
-            .entry(process.stat.parent)
-            .or_default()
-            .push(process);
-    }
-
-    let mut found = children.remove(&Some(root)).unwrap_or_default();
-    let mut next = 0;
-    while let Some(parent) = found.get(next) {
-        let more = children.remove(&Some(parent.pid)).unwrap_or_default();
-        found.extend(more);
-        next += 1;
-    }
-    found
+    let is_wanted = |pid, stat: &Stat| {
+        is_wanted(&Process {
+            pid,
+            stat: stat.clone(),
+        })
+    };
+    let found = processes::descendants::of(root, is_wanted).into_iter();
+    found.map(|(pid, stat)| Process { pid, stat }).collect()
 }

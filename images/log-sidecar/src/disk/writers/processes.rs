@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use processes::open_files::{self, has_vanished};
 use rustix::fs::{AtFlags, CWD, StatxFlags, fstatfs, statx};
+use rustix::process::Pid;
 use rustix::time::{ClockId, clock_gettime};
 use tailing::disk::{Stat, Writers};
 use timestamps::WallMs;
@@ -65,8 +66,10 @@ impl Processes {
 
     /// Whether the listed writer of a file has closed it since. Only a new list shows whether there are other writers.
     fn was_closed(&self, key: (u64, u64)) -> bool {
-        let descriptor = self.written_files.get(&key);
-        descriptor.is_some_and(|descriptor| written_file(descriptor).ok().flatten() != Some(key))
+        self.written_files.get(&key).is_some_and(|descriptor| {
+            !open_files::allows_writing(descriptor).unwrap_or(false)
+                || file_behind(descriptor).ok() != Some(key)
+        })
     }
 
     fn list(&mut self) {
@@ -79,7 +82,7 @@ impl Processes {
         self.is_complete = first_namespace.is_ok_and(|link| link == Path::new(HOST_NAMESPACE));
         let own = rustix::process::getpid();
         for pid in processes::pids().filter(|pid| *pid != own) {
-            let result = self.add_process(Path::new(&format!("/proc/{pid}")));
+            let result = self.add_process(pid);
             self.is_complete &= result.err().is_none_or(|error| has_vanished(&error));
         }
 
@@ -87,11 +90,10 @@ impl Processes {
         self.expires = Some(Instant::now() + lifetime);
     }
 
-    fn add_process(&mut self, process: &Path) -> io::Result<()> {
-        for descriptor in fs::read_dir(process.join("fd"))? {
-            let descriptor = descriptor?.path();
-            match written_file(&descriptor) {
-                Ok(file) => self.written_files.extend(file.map(|key| (key, descriptor))),
+    fn add_process(&mut self, pid: Pid) -> io::Result<()> {
+        for descriptor in open_files::written_by(pid)? {
+            match file_behind(&descriptor) {
+                Ok(key) => _ = self.written_files.insert(key, descriptor),
                 Err(error) if has_vanished(&error) => {}
                 Err(error) => return Err(error),
             }
@@ -100,26 +102,16 @@ impl Processes {
     }
 }
 
-/// Returns device and inode number of the file behind a descriptor, if the descriptor allows writing.
-fn written_file(descriptor: &Path) -> io::Result<Option<(u64, u64)>> {
-    // The permissions of the link show how the file was opened.
-    if fs::symlink_metadata(descriptor)?.mode() & 0o200 == 0 {
-        return Ok(None);
-    }
+/// Returns device and inode number of the file behind a descriptor.
+fn file_behind(descriptor: &Path) -> io::Result<(u64, u64)> {
     // The file may be on a network file system whose server does not respond.
     let raw = statx(CWD, descriptor, AtFlags::STATX_DONT_SYNC, StatxFlags::INO)?;
-    Ok(Some((device(&raw), raw.stx_ino)))
+    Ok((device(&raw), raw.stx_ino))
 }
 
 /// The CPU time that this thread has used.
 fn cpu_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
-}
-
-/// Whether a process has exited, or has closed a descriptor, while it was listed.
-fn has_vanished(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::NotFound
-        || error.raw_os_error() == Some(rustix::io::Errno::SRCH.raw_os_error())
 }
 
 fn is_local(file: &fs::File) -> bool {
