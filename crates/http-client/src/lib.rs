@@ -6,6 +6,7 @@
 //! a retry is safe. [`Error`] shows whether the server may have received the request. Protocols above HTTP, such as
 //! those of object stores, have their own libraries, which can use the [`reqwest::Client`] that this crate creates.
 
+pub mod check;
 mod client;
 mod deliver;
 mod dns;

@@ -5,9 +5,11 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use http_client::check::{Certificates, CheckClient, builder_for_application};
 use management::secret::{hide_in_line, hide_in_words, redact_one};
 use management::{Unhealthy, duration};
 use reqwest::Url;
+use reqwest::header::{HeaderMap, HeaderValue, USER_AGENT};
 
 use crate::invalid_value::InvalidValue;
 use crate::program::Program;
@@ -28,13 +30,6 @@ pub(crate) enum Probe {
     Command(String),
     /// A file exists, and was changed within this time if one is given.
     File(PathBuf, Option<Duration>),
-}
-
-/// Which certificates of a server a client accepts.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Certificates {
-    Verified,
-    Any,
 }
 
 impl Probe {
@@ -150,15 +145,17 @@ impl Program {
     async fn run_probe(&self, probe: &Probe) -> Result<(), Unhealthy> {
         match probe {
             Probe::Http(url) => {
-                let client = check_client(url).map_err(Unhealthy::new)?;
-                let response = send(client.get(url)).await.map_err(Unhealthy::new)?;
-                let status = response.status();
-                // A server may log an error if its client disconnects before the end of the response.
-                let _ = http_client::body(response, 64 * 1024).await;
-                if status.is_success() || status.is_redirection() {
+                let client =
+                    CheckClient::new(url, certificates_for_check(url)).map_err(Unhealthy::new)?;
+                let headers = HeaderMap::from_iter([(
+                    USER_AGENT,
+                    HeaderValue::from_static(crate::IMAGE.name),
+                )]);
+                let response = client.get(url, headers).await.map_err(Unhealthy::new)?;
+                if response.is_success_or_redirection() {
                     Ok(())
                 } else {
-                    Err(Unhealthy::new(format!("status {status}")))
+                    Err(Unhealthy::new(format!("status {}", response.status)))
                 }
             }
             Probe::Tcp(address) => {
@@ -189,35 +186,30 @@ impl Program {
     }
 }
 
-/// A client for a hook or for the program's metrics. It verifies the certificate of another machine. A certificate
-/// seldom names a loopback address, where no other machine can respond.
+/// A client for a hook or for the program's metrics.
 pub(crate) fn client(url: &str) -> anyhow::Result<reqwest::Client> {
-    let certificates = if is_loopback(url) {
+    let builder = builder_for_application(url, certificates_for_data(url));
+    Ok(http_client::build(builder.user_agent(crate::IMAGE.name))?)
+}
+
+/// A certificate seldom names a loopback address, where no other machine can respond.
+fn certificates_for_data(url: &str) -> Certificates {
+    if is_loopback(url) {
         Certificates::Any
     } else {
         Certificates::Verified
-    };
-    build_client(url, certificates)
-}
-
-/// A client for a check. Like the kubelet it accepts every certificate, unless it sends a password to another machine.
-fn check_client(url: &str) -> anyhow::Result<reqwest::Client> {
-    let has_password =
-        Url::parse(url).is_ok_and(|url| !url.username().is_empty() || url.password().is_some());
-    if has_password {
-        client(url)
-    } else {
-        build_client(url, Certificates::Any)
     }
 }
 
-/// A client for one request. No connection stays open, because a server with one thread would serve nothing else.
-fn build_client(url: &str, certificates: Certificates) -> anyhow::Result<reqwest::Client> {
-    let builder = http_client::builder(&[url])
-        .user_agent(crate::IMAGE.name)
-        .tls_danger_accept_invalid_certs(certificates == Certificates::Any)
-        .pool_max_idle_per_host(0);
-    Ok(http_client::build(builder)?)
+/// Like the kubelet, a check accepts every certificate, unless it sends a password to another machine.
+fn certificates_for_check(url: &str) -> Certificates {
+    let has_password =
+        Url::parse(url).is_ok_and(|url| !url.username().is_empty() || url.password().is_some());
+    if has_password {
+        certificates_for_data(url)
+    } else {
+        Certificates::Any
+    }
 }
 
 fn is_loopback(url: &str) -> bool {

@@ -4,8 +4,10 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use http_client::check::{Certificates, CheckClient};
 use management::Unhealthy;
 use management::secret::redact_one;
+use reqwest::header::HeaderMap;
 use tokio::net::TcpStream;
 
 /// A check that takes longer has failed.
@@ -19,7 +21,7 @@ pub enum Probe {
         /// URL of the request.
         url: String,
         /// Client that sends the request.
-        client: reqwest::Client,
+        client: CheckClient,
     },
     /// This port must accept connections on the loopback interface.
     Port(u16),
@@ -35,7 +37,7 @@ impl Probe {
     /// # Errors
     /// The HTTP client cannot be set up for this URL.
     pub fn http(url: &str) -> Result<Self, http_client::Error> {
-        let client = http_client::build(http_client::builder(&[url]).timeout(PROBE_TIMEOUT))?;
+        let client = CheckClient::new(url, Certificates::Verified)?;
         Ok(Self::Http {
             url: url.to_owned(),
             client,
@@ -46,13 +48,9 @@ impl Probe {
     async fn check(&self) -> Result<(), Unhealthy> {
         match self {
             Self::Http { url, client } => {
-                let response = client
-                    .get(url)
-                    .send()
-                    .await
-                    .map_err(http_client::Error::from);
+                let response = client.get(url, HeaderMap::new()).await;
                 let url = redact_one(url);
-                match response.map(|response| response.status()) {
+                match response.map(|response| response.status) {
                     Ok(status) if status.is_success() => Ok(()),
                     Ok(status) => Err(Unhealthy::new(format!(
                         "GET {url} returned {status}, expected 2xx"

@@ -3,8 +3,9 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use anyhow::{Context, Result, bail, ensure};
-use reqwest::header::{HOST, HeaderMap, HeaderValue, LOCATION, USER_AGENT};
-use reqwest::{Client, Response, Url};
+use http_client::check::{Certificates, CheckClient, CheckResponse};
+use reqwest::Url;
+use reqwest::header::{HOST, HeaderMap, HeaderValue, USER_AGENT};
 
 /// The kubelet fails a probe whose tenth response is another redirect.
 const REQUESTS_MAX: usize = 10;
@@ -14,11 +15,7 @@ const DEFAULT_USER_AGENT: HeaderValue = HeaderValue::from_static("kube-probe/1.3
 /// Follows redirects to the same host name, on any port. Accepts any certificate, and a last status from 200 to 399.
 /// With `pod_ip`, that address replaces the host of `url`.
 pub(super) async fn check(url: &Url, mut headers: HeaderMap, pod_ip: Option<IpAddr>) -> Result<()> {
-    let builder = http_client::builder_trusting([])
-        .tls_danger_accept_invalid_certs(true)
-        .http1_title_case_headers()
-        .pool_max_idle_per_host(0);
-    let client = http_client::build(builder)?;
+    let client = CheckClient::new(url.as_str(), Certificates::Any)?;
 
     headers.entry(USER_AGENT).or_insert(DEFAULT_USER_AGENT);
     for name in [HOST, USER_AGENT] {
@@ -34,26 +31,26 @@ pub(super) async fn check(url: &Url, mut headers: HeaderMap, pod_ip: Option<IpAd
     for _ in 0..REQUESTS_MAX {
         let response = match pod_ip {
             Some(_) => get_in_pod(&client, &url, headers.clone()).await?,
-            None => get(&client, &url, headers.clone()).await?,
+            None => client.get(url.clone(), headers.clone()).await?,
         };
         let path = url.path();
-        let Some(location) = redirect_location(&response) else {
-            let status = response.status();
+        let Some(location) = &response.location else {
+            let status = response.status;
             ensure!(
-                status.is_success() || status.is_redirection(),
+                response.is_success_or_redirection(),
                 "{path} responded with status {status}"
             );
             return Ok(());
         };
 
         let target = url
-            .join(&location)
+            .join(location)
             .with_context(|| format!("{path} redirects to an invalid URL"))?;
         if target.host() != url.host() {
             return Ok(());
         }
         // The user's `Host` applies only as long as the redirects are relative.
-        if Url::parse(&location).is_ok() {
+        if Url::parse(location).is_ok() {
             headers.remove(HOST);
         }
         url = target;
@@ -64,16 +61,12 @@ pub(super) async fn check(url: &Url, mut headers: HeaderMap, pod_ip: Option<IpAd
     )
 }
 
-fn redirect_location(response: &Response) -> Option<String> {
-    if !matches!(response.status().as_u16(), 301..=303 | 307 | 308) {
-        return None;
-    }
-    let location = response.headers().get(LOCATION)?.as_bytes();
-    (!location.is_empty()).then(|| String::from_utf8_lossy(location).into_owned())
-}
-
 /// Requests a URL with the pod's address. Loopback is tried first, because a program may listen only there.
-async fn get_in_pod(client: &Client, url: &Url, mut headers: HeaderMap) -> Result<Response> {
+async fn get_in_pod(
+    client: &CheckClient,
+    url: &Url,
+    mut headers: HeaderMap,
+) -> Result<CheckResponse> {
     // The kubelet also names a default port.
     let host = url.host_str().unwrap_or_default();
     let port = url.port_or_known_default().unwrap_or_default();
@@ -81,14 +74,10 @@ async fn get_in_pod(client: &Client, url: &Url, mut headers: HeaderMap) -> Resul
     headers.entry(HOST).or_insert(authority);
 
     let loopback = with_host(url, Ipv4Addr::LOCALHOST.into())?;
-    match get(client, &loopback, headers.clone()).await {
-        Err(error) if error.is_connect() => Ok(get(client, url, headers).await?),
+    match client.get(loopback, headers.clone()).await {
+        Err(http_client::Error::NotSent(_)) => Ok(client.get(url.clone(), headers).await?),
         result => Ok(result?),
     }
-}
-
-async fn get(client: &Client, url: &Url, headers: HeaderMap) -> reqwest::Result<Response> {
-    client.get(url.clone()).headers(headers).send().await
 }
 
 fn with_host(url: &Url, ip: IpAddr) -> Result<Url> {
