@@ -2,6 +2,8 @@
 //!
 //! [`Line::parse`] only splits a line. Labels, timestamps and exemplars are checked when a caller reads them.
 
+pub mod accept;
+
 use std::borrow::Cow;
 
 /// The reason why a line of a metrics page is invalid.

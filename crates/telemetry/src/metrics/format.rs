@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::fmt::Write;
 
 use http::{HeaderMap, header};
+use metrics_text::accept;
 
 /// A format of the `/metrics` response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,30 +18,17 @@ pub enum Format {
 // === impl Format ===
 
 impl Format {
-    /// The known format that `Accept` gives the highest weight `q`, and the first one among equals. A weight of 0
-    /// means that the client does not accept the format (RFC 9110, 12.4.2).
+    /// The format that `Accept` prefers.
     pub fn of(headers: &HeaderMap) -> Self {
-        let accept = headers
-            .get_all(header::ACCEPT)
-            .iter()
-            .filter_map(|value| value.to_str().ok());
-
-        let mut best = Self::Text;
-        let mut highest = 0.0;
-        for range in accept.flat_map(|value| value.split(',')) {
-            let (kind, parameters) = range.split_once(';').unwrap_or((range, ""));
-            let format = match kind.trim().to_ascii_lowercase().as_str() {
-                "application/openmetrics-text" => Self::OpenMetrics,
-                "text/plain" => Self::Text,
-                _ => continue,
-            };
-            let weight = weight(parameters);
-            if weight > highest {
-                best = format;
-                highest = weight;
+        let values = headers.get_all(header::ACCEPT).iter();
+        let accept = Vec::from_iter(values.filter_map(|value| value.to_str().ok())).join(",");
+        let preferred = accept::preferred(&accept, |range| {
+            if range.is("application/openmetrics-text") {
+                return Some(Self::OpenMetrics);
             }
-        }
-        best
+            range.is("text/plain").then_some(Self::Text)
+        });
+        preferred.unwrap_or(Self::Text)
     }
 
     /// The value of the header `Content-Type` for this format.
@@ -97,14 +85,4 @@ impl Format {
         exposition.push_str("# EOF\n");
         exposition
     }
-}
-
-/// The parameter `q` of a media range, which is 1 by default.
-fn weight(parameters: &str) -> f32 {
-    parameters
-        .split(';')
-        .filter_map(|parameter| parameter.split_once('='))
-        .find(|(name, _)| name.trim().eq_ignore_ascii_case("q"))
-        .and_then(|(_, value)| value.trim().parse().ok())
-        .unwrap_or(1.0)
 }

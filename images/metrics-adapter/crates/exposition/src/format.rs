@@ -1,5 +1,7 @@
 //! Chooses the format of a page by the header `Accept`.
 
+use metrics_text::accept::{MediaRange, preferred};
+
 use super::Format;
 
 /// The message that a page of protobuf is a sequence of.
@@ -11,16 +13,7 @@ impl Format {
     /// requests it gets 1.0.0.
     #[must_use]
     pub fn negotiate(accept: &str) -> Self {
-        let mut best = None;
-        for range in accept.split(',') {
-            let Some((format, quality)) = parse(range) else {
-                continue;
-            };
-            if quality > 0.0 && best.is_none_or(|(_, highest)| quality > highest) {
-                best = Some((format, quality));
-            }
-        }
-        best.map_or(Self::Text, |(format, _)| format)
+        preferred(accept, format_of).unwrap_or(Self::Text)
     }
 
     /// Value of the header `Content-Type`.
@@ -37,42 +30,17 @@ impl Format {
     }
 }
 
-/// The format for a media range, and its weight. For a wildcard this is the text format, which is used only if no range
-/// names a known format.
-fn parse(range: &str) -> Option<(Format, f64)> {
-    let mut parts = range.split(';').map(str::trim);
-    let media = parts.next()?.to_ascii_lowercase();
-    let mut version = None;
-    let mut message = None;
-    let mut encoding = None;
-    let mut quality = 1.0;
-    for part in parts {
-        let Some((name, value)) = part.split_once('=') else {
-            continue;
-        };
-        let value = value.trim().trim_matches('"');
-        match name.trim().to_ascii_lowercase().as_str() {
-            "version" => version = Some(value),
-            "proto" => message = Some(value),
-            "encoding" => encoding = Some(value),
-            // An invalid weight is ignored.
-            "q" => quality = value.parse().unwrap_or(1.0_f64).clamp(0.0, 1.0),
-            _ => {}
+fn format_of(range: MediaRange<'_>) -> Option<Format> {
+    match range.parameter("version").unwrap_or_default() {
+        "" | "0.0.4" if range.is("text/plain") => Some(Format::Text),
+        "" | "1.0.0" | "0.0.1" if range.is("application/openmetrics-text") => {
+            Some(Format::OpenMetrics)
+        }
+        _ => {
+            let is_protobuf = range.is("application/vnd.google.protobuf")
+                && range.parameter("proto") == Some(MESSAGE)
+                && range.parameter("encoding") == Some("delimited");
+            is_protobuf.then_some(Format::Protobuf)
         }
     }
-    let format = match media.as_str() {
-        "text/plain" if matches!(version, None | Some("" | "0.0.4")) => Format::Text,
-        "application/openmetrics-text"
-            if matches!(version, None | Some("" | "1.0.0" | "0.0.1")) =>
-        {
-            Format::OpenMetrics
-        }
-        "application/vnd.google.protobuf"
-            if message == Some(MESSAGE) && encoding == Some("delimited") =>
-        {
-            Format::Protobuf
-        }
-        _ => return None,
-    };
-    Some((format, quality))
 }
