@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use tailing::generation::unescaped;
 
-use super::sort::{MEMORY_BYTES_MAX, Sorter};
+use super::sort::SortedLines;
 use crate::commands::request::Request;
 use crate::owner::{KINDS, Owner};
 
@@ -14,7 +14,7 @@ use crate::owner::{KINDS, Owner};
 pub(super) struct LineOutput<'a, W> {
     out: W,
     request: &'a Request<'a>,
-    sorter: Option<Sorter>,
+    sorter: Option<SortedLines>,
     /// The members that a line of the current file has in JSON.
     members: Value,
     /// The text before each line of the current file; empty without `--with-source`.
@@ -29,7 +29,7 @@ impl<'a, W: Write> LineOutput<'a, W> {
         Self {
             out,
             request,
-            sorter: request.is_sorted.then(|| Sorter::new(MEMORY_BYTES_MAX)),
+            sorter: request.is_sorted.then(SortedLines::new),
             members: Value::Null,
             prefix: String::new(),
             is_at_line_start: true,
@@ -77,7 +77,7 @@ impl<'a, W: Write> LineOutput<'a, W> {
             return self.bytes(line);
         };
         match &mut self.sorter {
-            Some(sorter) => sorter.push(time, formatted),
+            Some(sorter) => sorter.push(time, &formatted),
             None => self.bytes(&formatted),
         }
     }

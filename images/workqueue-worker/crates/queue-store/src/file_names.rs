@@ -6,8 +6,6 @@ pub const DATABASE_FILE: &str = "queue.redb";
 pub(crate) const LOG_FILE: &str = "queue.wal";
 /// Keeps other processes out of the directory.
 pub(crate) const LOCK_FILE: &str = "lock";
-/// A temporary file for sorting. It is removed as soon as it is open.
-pub(crate) const SORTING_FILE: &str = "sorting";
 /// The local copy of a queue on Redis.
 pub(crate) const COPY_FILE: &str = "copy.redb";
 /// The same copy while it is complete on the disk.
@@ -27,7 +25,6 @@ pub fn is_file_of_store(name: &str) -> bool {
         DATABASE_FILE,
         LOG_FILE,
         LOCK_FILE,
-        SORTING_FILE,
         COPY_FILE,
         SAVED_FILE,
         PROCESS_FILE,

@@ -11,7 +11,6 @@ mod pieces;
 mod recorder;
 pub mod redis;
 mod shared;
-mod sorter;
 mod store;
 mod stream;
 mod wal;

@@ -24,6 +24,7 @@ mod server;
 mod settings;
 pub mod url;
 
+use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, LazyLock};
 use std::thread;
@@ -31,6 +32,7 @@ use std::time::{Duration, Instant};
 
 use ::settings::{ConfigError, Location};
 use anyhow::{Result, bail, ensure};
+use external_sort::Sorter;
 use queue::records::{Record, Records as _};
 use redis::{Script, cmd};
 use timestamps::WallMs;
@@ -54,7 +56,6 @@ pub use self::settings::{BlobLocation, Differences};
 use crate::disk::Disk;
 use crate::pieces::is_piece;
 use crate::recorder::Changes;
-use crate::sorter::Sorter;
 
 const LOG_TARGET: &str = "workqueue_worker::store::redis";
 /// Another process can take over the queue after the owner has been silent for this time.
@@ -236,21 +237,31 @@ impl RedisRecords {
     }
 
     /// Copies all records to an empty database. Calls `still_alive` from time to time.
+    ///
+    /// The records are sorted first, in the directory `state`. A database that gets its records in the order of their
+    /// keys writes each page once. In another order, it writes most of its pages again for each commit.
     pub(crate) fn copy_to(
         &mut self,
         disk: &mut Disk,
-        mut sorter: Sorter,
+        state: &Path,
         still_alive: &dyn Fn(),
     ) -> Result<()> {
+        const SORTING_BYTES: usize = 8 * 1024 * 1024;
+        const BATCH_BYTES: usize = 1024 * 1024;
+
+        let mut sorter = Sorter::new(state.to_owned(), SORTING_BYTES);
         let mut count = 0;
         for number in 0..HASHES {
             let records = self.read_hash(number)?;
             count += records.len() as u64;
-            sorter.add(records)?;
+            for (key, value) in &records {
+                sorter.push(key, value)?;
+            }
             self.renew()?;
             still_alive();
         }
-        sorter.finish(|records| {
+
+        let mut write = |records: Vec<Record>| {
             disk.write(|copy| {
                 records
                     .iter()
@@ -258,7 +269,19 @@ impl RedisRecords {
             })?;
             still_alive();
             self.renew()
+        };
+        let mut batch = Vec::new();
+        let mut batch_bytes = 0;
+        sorter.finish(|key, value| {
+            batch.push((key.to_vec(), value.to_vec()));
+            batch_bytes += key.len() + value.len();
+            if batch_bytes < BATCH_BYTES {
+                return Ok(());
+            }
+            batch_bytes = 0;
+            write(std::mem::take(&mut batch))
         })?;
+        write(batch)?;
 
         // If the server has gone back to an older state meanwhile, the copy is a mixture of both.
         let stored = self.describe()?;

@@ -23,7 +23,6 @@ use crate::redis::{
     CopyState, Description, Differences, Owner, Purpose, RedisConfig, RedisRecords, TemporaryError,
     random_name,
 };
-use crate::sorter::Sorter;
 
 const LOG_TARGET: &str = "workqueue_worker::store::shared";
 /// How often a takeover is tried at once if the queue changes between the decision and the call.
@@ -212,8 +211,7 @@ impl Shared {
         }
 
         let mut copy = Disk::copy(&self.state)?;
-        let sorter = Sorter::new(&self.state)?;
-        self.records.copy_to(&mut copy, sorter, still_alive)?;
+        self.records.copy_to(&mut copy, &self.state, still_alive)?;
         if let Some(constant) = &self.constant {
             // If the server has lost all its keys, the new queue gets the value that the other processes know.
             let (key, known_value) = constant.record.clone();
