@@ -52,10 +52,16 @@ pub(crate) struct Counters {
 struct Route {
     rule: ForwardRule,
     name: Arc<Name>,
-    /// A socket that is connected to the target, or why there is none.
-    socket: RefCell<Result<UdpSocket, String>>,
+    target: RefCell<Target>,
     counters: Arc<Counters>,
     logged_reasons: RefCell<LoggedReasons>,
+}
+
+enum Target {
+    /// The first lookup has not ended.
+    Unknown,
+    Connected(UdpSocket),
+    Unreachable(io::Error),
 }
 
 // === impl Forwarder ===
@@ -119,7 +125,7 @@ impl Route {
         Self {
             name: Name::existing(&rule.target),
             rule,
-            socket: RefCell::new(Err(String::new())),
+            target: RefCell::new(Target::Unknown),
             counters,
             logged_reasons: RefCell::default(),
         }
@@ -145,14 +151,14 @@ impl Route {
     async fn look_up(&self) {
         let result = self.name.resolve(LOOKUP_WITHIN).await;
         let socket = result.and_then(|addresses| self.connect(&addresses));
-        *self.socket.borrow_mut() = socket.map_err(|error| error.to_string());
+        *self.target.borrow_mut() = socket.map_or_else(Target::Unreachable, Target::Connected);
     }
 
     /// Connects to the first address that has a route. A socket that is connected to it stays, with its pending error.
     fn connect(&self, addresses: &[SocketAddr]) -> io::Result<UdpSocket> {
         let mut result = Err(io::Error::other("this is the forwarded port itself"));
         for address in addresses.iter().filter(|it| !self.rule.is_own_port(**it)) {
-            if let Ok(socket) = &*self.socket.borrow()
+            if let Target::Connected(socket) = &*self.target.borrow()
                 && socket.peer_addr().is_ok_and(|peer| peer == *address)
             {
                 return socket.try_clone();
@@ -190,9 +196,10 @@ impl Route {
         if overflows > 0 {
             self.note_drops(overflows, "they came faster than they could be forwarded");
         }
-        match &*self.socket.borrow() {
-            Ok(socket) => self.send(socket, datagram),
-            Err(reason) => self.note_drops(1, reason),
+        match &*self.target.borrow() {
+            Target::Connected(socket) => self.send(socket, datagram),
+            Target::Unreachable(error) => self.note_drops(1, &error.to_string()),
+            Target::Unknown => self.note_drops(1, "its address is not known yet"),
         }
     }
 

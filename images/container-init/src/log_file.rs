@@ -52,10 +52,21 @@ struct State {
     lost_lines: u64,
     /// Why lines were last lost.
     last_error: String,
-    /// The file that is being written, or why there is none. `None` before the first attempt.
-    file: Option<Result<String, String>>,
+    file: FileState,
     /// Whether no further lines are expected.
     is_closed: bool,
+}
+
+#[derive(Default)]
+enum FileState {
+    #[default]
+    NotTried,
+    Open {
+        path: String,
+    },
+    Failed {
+        reason: String,
+    },
 }
 
 #[derive(Clone, Copy, Default)]
@@ -89,7 +100,9 @@ impl LogFile {
     /// Notes that the output of the program does not reach this file at all.
     pub(crate) fn note_unused(&self, error: &io::Error) {
         let mut state = self.state.lock();
-        state.file = Some(Err(format!("{error}; then restart the container")));
+        state.file = FileState::Failed {
+            reason: format!("{error}; then restart the container"),
+        };
         state.writer = Activity::Finished;
     }
 
@@ -149,9 +162,11 @@ impl LogFile {
                 let remedy = "check the disk or the server behind the volume of --logs-dir";
                 facts.report(Level::Trouble, "logs-dir", &cause, remedy);
             }
-            (Some(Err(error)), _) => facts.report(Level::Trouble, "logs-dir", error, REMEDY),
-            (Some(Ok(path)), _) => facts.note("logs-dir", path),
-            (None, _) => {}
+            (FileState::Failed { reason }, _) => {
+                facts.report(Level::Trouble, "logs-dir", reason, REMEDY)
+            }
+            (FileState::Open { path }, _) => facts.note("logs-dir", path),
+            (FileState::NotTried, _) => {}
         }
         facts.count_with_error(LOST, state.lost_lines, &state.last_error);
     }
@@ -185,7 +200,10 @@ impl LogFile {
             let has_failed = state.lost_lines > reported_losses || file.is_err();
             let reason = has_failed.then(|| state.last_error.clone());
             reported_losses = state.lost_lines;
-            state.file = Some(file);
+            state.file = match file {
+                Ok(path) => FileState::Open { path },
+                Err(reason) => FileState::Failed { reason },
+            };
             state.writer = Activity::Idle;
             drop(state);
 

@@ -8,6 +8,7 @@
 mod arbiter;
 mod channel;
 mod deadlines;
+mod duty;
 mod job;
 mod leadership;
 mod living_leader;
@@ -40,6 +41,7 @@ use tracing::{info, warn};
 use crate::IMAGE;
 use crate::config::ExecConfig;
 use arbiter::{Arbiter, RETRY_PAUSE};
+use duty::Duty;
 use job::Job;
 use leadership::Leadership;
 use living_leader::LeaderWatch;
@@ -138,12 +140,14 @@ async fn run(config: &ExecConfig, shared: &SharedArgs, pinger: Option<&Pinger>) 
 
         state.set_role(Role::Leading);
         let work = async {
+            let mut duty = Duty {
+                leadership: &leadership,
+                signals: &mut signals,
+                network: &mut network,
+            };
             match &mut job {
-                Some(job) => {
-                    job.lead(&leadership, sidecar, &mut signals, &mut network)
-                        .await
-                }
-                None => run_command(config, &leadership, &mut signals, &mut network).await,
+                Some(job) => job.lead(&mut duty, sidecar).await,
+                None => run_command(config, &mut duty).await,
             }
         };
         let outcome = tokio::select! {
@@ -190,20 +194,15 @@ async fn run(config: &ExecConfig, shared: &SharedArgs, pinger: Option<&Pinger>) 
 }
 
 /// Runs a command without a schedule.
-async fn run_command(
-    config: &ExecConfig,
-    leadership: &Leadership<'_>,
-    signals: &mut Signals,
-    network: &mut NetworkWatch,
-) -> Result<Outcome> {
-    let term = Term::start(config, leadership)?;
-    let lease = leadership.lease();
+async fn run_command(config: &ExecConfig, duty: &mut Duty<'_, '_>) -> Result<Outcome> {
+    let term = Term::start(config, duty.leadership)?;
+    let lease = duty.leadership.lease();
     info!(
         election = lease.map(|lease| lease.election.as_str()),
         token = lease.map(|lease| lease.token.0),
         "this instance leads; starting the command"
     );
-    term.run(leadership, signals, network).await
+    term.run(duty).await
 }
 
 /// The report of a crash or of a lost lease, if the outcome is one of them.

@@ -23,9 +23,9 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::arbiter::Arbiter;
+use super::duty::Duty;
 use super::leadership::Leadership;
 use super::living_leader::LeaderWatch;
-use super::network::NetworkWatch;
 use super::ping::Pinger;
 use super::program::StartFailure;
 use super::sidecar::Sidecar;
@@ -108,16 +108,14 @@ impl<'c> Job<'c> {
     /// Runs the command at each due time, until leadership is lost or this process must exit.
     pub(super) async fn lead(
         &mut self,
-        leadership: &Leadership<'_>,
+        duty: &mut Duty<'_, '_>,
         sidecar: Option<&Sidecar<'_>>,
-        signals: &mut Signals,
-        network: &mut NetworkWatch,
     ) -> Result<Outcome> {
-        self.take_over(leadership);
+        self.take_over(duty.leadership);
         let reporting = keep_reporting(self.results.history.subscribe(), sidecar);
         let working = async {
-            let outcome = self.run_due_times(leadership, signals, network).await?;
-            self.hold(outcome, leadership, signals).await
+            let outcome = self.run_due_times(duty).await?;
+            self.hold(outcome, duty.leadership, duty.signals).await
         };
         tokio::select! {
             biased;
@@ -163,21 +161,16 @@ impl<'c> Job<'c> {
         self.note_skip(skipped);
     }
 
-    async fn run_due_times(
-        &mut self,
-        leadership: &Leadership<'_>,
-        signals: &mut Signals,
-        network: &mut NetworkWatch,
-    ) -> Result<Outcome> {
+    async fn run_due_times(&mut self, duty: &mut Duty<'_, '_>) -> Result<Outcome> {
         loop {
-            let due = match self.wait_for_start(leadership, signals, network).await? {
+            let due = match self.wait_for_start(duty).await? {
                 ControlFlow::Continue(due) => due,
                 ControlFlow::Break(outcome) => return Ok(outcome),
             };
-            let outcome = self.run(due, leadership, signals, network).await?;
+            let outcome = self.run(due, duty).await?;
             match outcome {
-                Outcome::Lost if signals.stop() == Stop::NotRequested => return Ok(outcome),
-                _ if signals.stop() == Stop::NotRequested => {}
+                Outcome::Lost if duty.signals.stop() == Stop::NotRequested => return Ok(outcome),
+                _ if duty.signals.stop() == Stop::NotRequested => {}
                 Outcome::Ended(code) | Outcome::Crashed(code) => return Ok(Outcome::Ended(code)),
                 Outcome::NotStarted(failure) => return Ok(Outcome::Ended(failure.exit_code)),
                 Outcome::Lost => return Ok(Outcome::Ended(KILLED)),
@@ -188,10 +181,13 @@ impl<'c> Job<'c> {
     /// Waits until a run must start, and returns its due time.
     async fn wait_for_start(
         &mut self,
-        leadership: &Leadership<'_>,
-        signals: &mut Signals,
-        network: &mut NetworkWatch,
+        duty: &mut Duty<'_, '_>,
     ) -> Result<ControlFlow<Outcome, Timestamp>> {
+        let Duty {
+            leadership,
+            signals,
+            network,
+        } = duty;
         let mut renewals = leadership.deadlines();
         let mut pause = Duration::ZERO;
         let reason = loop {
@@ -229,21 +225,15 @@ impl<'c> Job<'c> {
     }
 
     /// Runs the command once, and notes its result.
-    async fn run(
-        &mut self,
-        due: Timestamp,
-        leadership: &Leadership<'_>,
-        signals: &mut Signals,
-        network: &mut NetworkWatch,
-    ) -> Result<Outcome> {
+    async fn run(&mut self, due: Timestamp, duty: &mut Duty<'_, '_>) -> Result<Outcome> {
         info!(
             due = self.results.history.borrow().time(Some(due)),
             "starting the job"
         );
         self.results.note_start(due, &self.planner);
         let started = Boottime::now();
-        let ending = match Term::start(self.config, leadership) {
-            Ok(term) => self.finish(term, leadership, signals, network).await?,
+        let ending = match Term::start(self.config, duty.leadership) {
+            Ok(term) => self.finish(term, duty).await?,
             // The container may have run out of processes or memory for a moment.
             Err(error) => Ending::Outcome(Outcome::NotStarted(StartFailure::of_supervisor(&error))),
         };
@@ -270,16 +260,11 @@ impl<'c> Job<'c> {
     }
 
     /// Waits until all processes of a run have exited. Its background jobs have until the next due time.
-    async fn finish(
-        &mut self,
-        mut term: Term,
-        leadership: &Leadership<'_>,
-        signals: &mut Signals,
-        network: &mut NetworkWatch,
-    ) -> Result<Ending> {
+    async fn finish(&mut self, mut term: Term, duty: &mut Duty<'_, '_>) -> Result<Ending> {
+        let leadership = duty.leadership;
         tokio::select! {
             biased;
-            result = term.run_until(Term::is_in_background, leadership, signals, network) => result?,
+            result = term.run_until(Term::is_in_background, duty) => result?,
             never = self.keep_skipping(leadership, SkipReason::Running) => never,
         }
         self.skip(leadership, SkipReason::Running);
@@ -287,14 +272,14 @@ impl<'c> Job<'c> {
         let mut is_overdue = false;
         tokio::select! {
             biased;
-            result = term.run_until(Term::is_finished, leadership, signals, network) => result?,
+            result = term.run_until(Term::is_finished, duty) => result?,
             () = sleep_until_due(&mut self.planner) => {
                 is_overdue = true;
                 term.stop("its background jobs have not finished before the next due time");
             }
         }
         let is_cut_off = term.has_stop_request();
-        Ok(match term.run(leadership, signals, network).await? {
+        Ok(match term.run(duty).await? {
             Outcome::Lost if is_overdue => Ending::BackgroundTerminated,
             outcome if is_cut_off => Ending::CutOff(outcome),
             outcome => Ending::Outcome(outcome),

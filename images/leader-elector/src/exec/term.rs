@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use management::huge_pages;
+use processes::exit_code::KILLED;
 use processes::{descendants, own_binary};
 use raft_leases::Boottime;
-use processes::exit_code::KILLED;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait, waitpid};
 use tokio::io::Interest;
 use tokio::net::UnixDatagram;
@@ -22,11 +22,11 @@ use tracing::{info, warn};
 
 use super::channel::{self, Policy, Received, SupervisorEvent, SupervisorRequest};
 use super::deadlines::Deadlines;
+use super::duty::Duty;
 use super::leadership::Leadership;
-use super::network::NetworkWatch;
 use super::program::StartFailure;
-use super::signals::{Event, PassedSignal, Signals};
-use super::supervisor::{self, SLEEP_MAX};
+use super::signals::{Event, PassedSignal};
+use super::supervisor::SLEEP_MAX;
 use crate::IMAGE;
 use crate::config::{ExecConfig, PING_VARIABLE};
 
@@ -142,14 +142,8 @@ impl Term {
     }
 
     /// Passes renewals and signals on, until all processes of the command have exited.
-    pub(super) async fn run(
-        mut self,
-        leadership: &Leadership<'_>,
-        signals: &mut Signals,
-        network: &mut NetworkWatch,
-    ) -> Result<Outcome> {
-        self.run_until(Self::is_finished, leadership, signals, network)
-            .await?;
+    pub(super) async fn run(mut self, duty: &mut Duty<'_, '_>) -> Result<Outcome> {
+        self.run_until(Self::is_finished, duty).await?;
         Ok(self.take_outcome())
     }
 
@@ -170,10 +164,13 @@ impl Term {
     pub(super) async fn run_until(
         &mut self,
         is_reached: fn(&Self) -> bool,
-        leadership: &Leadership<'_>,
-        signals: &mut Signals,
-        network: &mut NetworkWatch,
+        duty: &mut Duty<'_, '_>,
     ) -> Result<()> {
+        let Duty {
+            leadership,
+            signals,
+            network,
+        } = duty;
         loop {
             self.read_reports();
             self.reap();

@@ -219,7 +219,7 @@ impl<'a> Flattener<'a, '_> {
                 index,
                 rows,
             } if depth < DEPTH_MAX => {
-                return self.tabular(name, description.as_deref(), (index, rows), depth);
+                return self.tabular(name, description.as_deref(), index, rows, depth);
             }
             Value::Composite { .. } | Value::Tabular { .. } => return,
         };
@@ -258,7 +258,8 @@ impl<'a> Flattener<'a, '_> {
         &mut self,
         name: &'a str,
         description: Option<&'a str>,
-        (index, rows): (&'a [String], &'a [Row]),
+        index: &'a [String],
+        rows: &'a [Row],
         depth: usize,
     ) {
         if index.len() > PROPERTIES_MAX {
@@ -268,7 +269,7 @@ impl<'a> Flattener<'a, '_> {
         for row in rows {
             let before = (self.path.len(), self.odd, self.rows.len());
             if self.indexes(index, row) {
-                self.columns(name, description, (index, row), depth);
+                self.columns(name, description, index, row, depth);
             } else {
                 self.refused += 1;
             }
@@ -282,7 +283,8 @@ impl<'a> Flattener<'a, '_> {
         &mut self,
         name: &'a str,
         description: Option<&'a str>,
-        (index, row): (&'a [String], &'a [(String, Value)]),
+        index: &'a [String],
+        row: &'a [(String, Value)],
         depth: usize,
     ) {
         let mut columns: Vec<&'a (String, Value)> =

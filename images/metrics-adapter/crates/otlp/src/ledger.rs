@@ -118,7 +118,8 @@ impl Ledger {
         &mut self,
         run: &Run,
         series: Key,
-        (period, amount): (Period, Amount),
+        period: Period,
+        amount: Amount,
         total: Result<Total<'_>, Reason>,
         report: &mut Report,
     ) -> Result<(), Reason> {

@@ -112,12 +112,9 @@ impl Receiver {
                     let is_counter = metric.kind == Kind::Counter;
                     let name = metric_name(&text(metric.name), &text(metric.unit), is_counter);
                     let result = match (&source, &labels) {
-                        (Ok(source), Ok(labels)) if metric.is_valid() => self.receive_metric(
-                            (&metric, &name),
-                            (source, labels),
-                            &lock,
-                            &mut arrival,
-                        ),
+                        (Ok(source), Ok(labels)) if metric.is_valid() => {
+                            self.receive_metric(&metric, &name, source, labels, &lock, &mut arrival)
+                        }
                         (Err(reason), _) => Err(*reason),
                         _ => Err(Reason::Invalid),
                     };
@@ -226,8 +223,10 @@ impl Receiver {
     /// An error rejects all points of the metric.
     fn receive_metric<G: DerefMut<Target = Registry>>(
         &mut self,
-        (metric, name): (&Metric<'_>, &str),
-        (source, scope): (&Source<'_>, &CommonLabels),
+        metric: &Metric<'_>,
+        name: &str,
+        source: &Source<'_>,
+        scope: &CommonLabels,
         lock: impl Fn() -> G,
         arrival: &mut Arrival<'_>,
     ) -> Result<(), Reason> {
@@ -345,10 +344,10 @@ impl Receiver {
             Value::Number(_) => Shape::Gauge,
             Value::Summary { .. } => Shape::Summary(&REPORTED_SUMMARY),
         };
-        let series = (key, point::attributes(kind, encoded));
+        let attributes = point::attributes(kind, encoded);
         let entry =
             self.cache
-                .find(registry, series, family, shape, now)
+                .find(registry, key, attributes, family, shape, now)
                 .and_then(|entry| {
                     entry.keeper = None;
                     if options.as_ref().is_some_and(|it| {
@@ -370,7 +369,7 @@ impl Receiver {
             && let Value::Total { amount, .. } = value
         {
             let total = entry.map(|entry| Total::new(registry, entry.id, now));
-            return self.ledger.count(run, key, (period, amount), total, report);
+            return self.ledger.count(run, key, period, amount, total, report);
         }
         let entry = entry?;
         let order = if is_delta {

@@ -80,7 +80,8 @@ impl Cache {
     pub(crate) fn find<'a>(
         &mut self,
         registry: &mut Registry,
-        (key, attributes): (Key, impl Iterator<Item = Result<&'a [u8], Malformed>>),
+        key: Key,
+        attributes: impl Iterator<Item = Result<&'a [u8], Malformed>>,
         family: &Family<'_>,
         shape: Shape<'_>,
         now: MonotonicSecs,

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::clock::nanos;
 use crate::replica::SplitMix64;
 
 /// A source of random numbers.
@@ -31,7 +30,7 @@ impl Rng {
 
     /// A duration from `low` to before `high`.
     pub(super) fn duration(&mut self, low: Duration, high: Duration) -> Duration {
-        Duration::from_nanos(self.between(nanos(low), nanos(high)))
+        Duration::from_nanos(self.between(low.as_nanos() as u64, high.as_nanos() as u64))
     }
 
     /// True this many times in a thousand.

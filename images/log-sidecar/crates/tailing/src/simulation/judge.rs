@@ -9,89 +9,17 @@
 //!   without saved lines. A loss that is counted for one report after a crash therefore also excuses the other
 //!   reports from before that crash.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::Arc;
 
-use super::world::{REPORT, World};
-use crate::disk::Inode;
+use super::world::{Record, World};
 use crate::generation::{Compression, GenerationId, Origin};
 use crate::object::Label;
 use crate::seal;
 
 /// The text of each log: its scope, its first generation, and its content.
 type Logs = BTreeMap<(String, GenerationId), Vec<u8>>;
-
-/// The fate of the lines of a world, and the reports of its process.
-#[derive(Clone, Default)]
-pub(super) struct Record {
-    /// All lines of applications, each with the files that have held it.
-    written: BTreeMap<String, Vec<Inode>>,
-    /// The files that have held a report.
-    reports: BTreeSet<Inode>,
-    /// The lines of reports that were written before the last crash.
-    report_lines_before_crash: BTreeSet<String>,
-    /// The lines of reports whose loss may have been counted for another report.
-    confusable: BTreeSet<String>,
-    /// Lines that were erased before the running process had checked them.
-    pub(super) erased_unchecked: BTreeSet<String>,
-    /// Lines that were erased without a copy after a check, or were written to a deleted file, and when that happened.
-    pub(super) endangered: BTreeMap<String, u64>,
-    /// Lines of a file that cannot be distinguished from a rewritten one.
-    pub(super) ambiguous: BTreeSet<String>,
-    /// Whether there are fewer descriptors than files, which puts all lines outside ordinary rotation.
-    pub(super) lacks_descriptors: bool,
-    /// The files for which the process has counted a loss.
-    pub(super) counted_losses: BTreeSet<Inode>,
-    /// The files that the process has counted as saved again.
-    pub(super) counted_duplicates: BTreeSet<Inode>,
-}
-
-impl Record {
-    /// Notes that a file holds these lines.
-    pub(super) fn note_text(&mut self, inode: Inode, text: &[u8]) {
-        if text.starts_with(b"=") {
-            self.reports.insert(inode);
-        }
-        for line in str::from_utf8(text)
-            .unwrap()
-            .lines()
-            .filter(|line| !line.starts_with('='))
-        {
-            self.written.entry(line.to_owned()).or_default().push(inode);
-        }
-    }
-
-    /// Notes that the process has crashed, and knows the reports so far only from its journal.
-    pub(super) fn note_crash(&mut self) {
-        let lines = self.written.keys().filter(|line| line.starts_with(REPORT));
-        self.report_lines_before_crash = lines.cloned().collect();
-    }
-
-    /// Notes that the running process has counted a loss for a file.
-    pub(super) fn note_counted_loss(&mut self, inode: Inode) {
-        self.counted_losses.insert(inode);
-        if self.reports.contains(&inode) {
-            self.confusable.clone_from(&self.report_lines_before_crash);
-        }
-    }
-
-    fn was_in_any(&self, line: &str, files: &BTreeSet<Inode>) -> bool {
-        self.written[line].iter().any(|file| files.contains(file))
-    }
-
-    fn excuses_loss(&self, line: &str) -> bool {
-        let is_extraordinary = self.lacks_descriptors || self.endangered.contains_key(line);
-        let is_counted =
-            self.was_in_any(line, &self.counted_losses) || self.confusable.contains(line);
-        self.erased_unchecked.contains(line) || is_extraordinary && is_counted
-    }
-
-    fn excuses_duplicate(&self, line: &str) -> bool {
-        let is_extraordinary = self.lacks_descriptors || self.ambiguous.contains(line);
-        is_extraordinary && self.was_in_any(line, &self.counted_duplicates)
-    }
-}
 
 /// Lines that are in the store twice without an excuse.
 #[derive(Debug)]
@@ -274,44 +202,4 @@ fn first_few(lines: &[&String]) -> Vec<String> {
         .take(5)
         .map(|line| line.replace('x', ""))
         .collect()
-}
-
-#[test]
-fn a_counted_loss_excuses_only_its_own_file() {
-    let file = |number| Inode {
-        number,
-        ..Inode::default()
-    };
-    let mut record = Record {
-        lacks_descriptors: true,
-        ..Record::default()
-    };
-    record.note_text(file(1), b"/logs/a.log-1");
-    record.note_text(file(2), b"/logs/a.log-2");
-    record.note_counted_loss(file(1));
-
-    assert!(record.excuses_loss("/logs/a.log-1"));
-    assert!(!record.excuses_loss("/logs/a.log-2"));
-}
-
-#[test]
-fn a_counted_loss_excuses_another_report_only_across_a_crash() {
-    let file = |number| Inode {
-        number,
-        ..Inode::default()
-    };
-    let mut record = Record {
-        lacks_descriptors: true,
-        ..Record::default()
-    };
-    record.note_text(file(1), b"=\n/logs/r.log-1");
-    record.note_text(file(2), b"=\n/logs/r.log-2");
-    record.note_counted_loss(file(1));
-    record.note_crash();
-    assert!(!record.excuses_loss("/logs/r.log-2"));
-
-    record.note_text(file(3), b"=\n/logs/r.log-3");
-    record.note_counted_loss(file(1));
-    assert!(record.excuses_loss("/logs/r.log-2"));
-    assert!(!record.excuses_loss("/logs/r.log-3"));
 }

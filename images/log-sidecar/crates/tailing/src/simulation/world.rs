@@ -7,6 +7,7 @@ mod disk;
 mod inode;
 mod outage;
 mod plan;
+mod record;
 mod script;
 mod store;
 mod volume;
@@ -21,17 +22,17 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use testing::Rng;
 
+use self::applications::REPORT;
 use self::inode::SimInode;
 use self::outage::Outage;
 use self::plan::{Plan, Purpose};
 use self::volume::Volume;
 use self::workers::Worker;
-use super::judge::Record;
 use crate::disk::Inode;
 use crate::tail::Incident;
 
-pub(super) use self::applications::REPORT;
 pub(super) use self::disk::{SimDisk, SimFile, SimMedium};
+pub(super) use self::record::Record;
 pub(super) use self::script::{Change, Crash};
 pub(super) use self::store::SimStore;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::World;
 use super::applications::ReportChange;
+use super::record::Record;
 use crate::disk::WINDOW_BYTES;
-use crate::simulation::judge::Record;
 
 const LOG: &str = "/logs/a.log";
 const OTHER_LOG: &str = "/logs/b.log";
