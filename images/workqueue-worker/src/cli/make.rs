@@ -5,6 +5,7 @@ mod digests;
 mod dry_run;
 mod last_call;
 mod ledger;
+mod settled;
 mod source;
 
 use std::collections::HashSet;
@@ -15,11 +16,12 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use queue::call::{CallResult, Pruning};
 use queue::pipeline::Pipeline;
-use queue::{Choice, ItemId, PublishedFile, SubmissionName, ask, meta_variant};
+use queue::{ItemId, PublishedFile, ask, meta_variant};
 
 use self::dep_changes::DepChanges;
 use self::last_call::LastCall;
 use self::ledger::Ledger;
+use self::settled::{Settled, check_outputs};
 use self::source::InPlace;
 use super::call::{CallState, PreviousIds};
 use super::inputs::Inputs;
@@ -36,8 +38,6 @@ use crate::print::explain;
 use crate::protocol::source::Source;
 use crate::rerun;
 use crate::rerun::obsolete::{Examined, Obsolete};
-use crate::rerun::outputs::OutputCheck;
-use crate::rerun::requests::{select, small_pages};
 use crate::server::broker::Broker;
 use crate::server::local::Local;
 
@@ -63,6 +63,7 @@ pub(crate) struct Make {
 pub(crate) struct Queued {
     command: Submitter,
     inputs: Arc<Inputs>,
+    settled: Option<Settled>,
     call: CallState,
     awaited: AwaitedItems,
     state: PathBuf,
@@ -142,28 +143,49 @@ impl Make {
         };
 
         let is_forced = repeats || !orphans.is_empty();
-        if !is_forced
-            && !self.inputs.is_incomplete()
-            && let Some(success) = self.last_call.success_if_same()
-            && broker.ask(ask::Status).await?.stages == success.stages
-            && let Some(check) = self.check_outputs(broker, &success.runs).await?
-        {
-            success.gaps.iter().for_each(|warning| explain(warning));
-            check.report(broker, Some(&self.state)).await?;
-            if mode == MakeMode::Run {
-                command.queue.print_tally(&success.tally())?;
+        let mut success = self
+            .last_call
+            .success()
+            .filter(|_| !is_forced && !self.inputs.is_incomplete());
+        let stages = broker.ask(ask::Status).await?.stages;
+        success.take_if(|success| success.stages != stages);
+
+        let mut settled = None;
+        match success {
+            Some(success) if self.last_call.has_inputs_of(&success) => {
+                let scope = Scope::new(&self.inputs.files, &success.runs);
+                if let Some(check) = check_outputs(broker, &self.pipeline, &scope, |_| {}).await? {
+                    success.gaps.iter().for_each(|warning| explain(warning));
+                    check.report(broker, Some(&self.state)).await?;
+                    if mode == MakeMode::Run {
+                        command.queue.print_tally(&success.tally())?;
+                    }
+                    return Ok(None);
+                }
             }
-            return Ok(None);
+            Some(success)
+                if mode == MakeMode::Run
+                    && let Some(difference) = self.last_call.difference_from(&success) =>
+            {
+                let files = &self.inputs.files;
+                settled =
+                    Settled::find(broker, &self.pipeline, files, &success, difference).await?;
+            }
+            _ => {}
         }
 
         self.last_call.forget()?;
         self.ledger.record(&self.inputs.files)?;
         broker.ask(ask::SetDeps(self.deps.digests())).await?;
-        let call = command.new_call(command.queue_setup().await?, &self.inputs);
+        let called = settled
+            .as_mut()
+            .map_or(&mut self.inputs, |it| &mut it.changed);
+        let call = command.new_call(command.queue_setup().await?, called);
         let mut call = command
-            .enqueue(call, &mut self.inputs.files, PreviousIds::new())
+            .enqueue(call, &mut called.files, PreviousIds::new())
             .await?;
-        let awaited = AwaitedItems::new(&call.enqueued.awaited, &self.inputs.files);
+        let mut awaited = AwaitedItems::new(&call.enqueued.awaited, &called.files);
+        awaited.done_before = settled.as_ref().map_or(0, |it| it.done);
         if mode == MakeMode::Run {
             call.enqueued.before = Vec::new();
         }
@@ -171,6 +193,7 @@ impl Make {
         Ok(Some(Queued {
             command,
             inputs: Arc::new(self.inputs),
+            settled,
             call,
             awaited,
             dep_changes: dep_changes::replace_manifest(&self.state, &self.deps.manifest())?,
@@ -180,31 +203,6 @@ impl Make {
             ledger: self.ledger,
             orphans,
         }))
-    }
-
-    /// Returns `None` if an output was deleted.
-    async fn check_outputs(
-        &self,
-        broker: &Broker,
-        runs: &[SubmissionName],
-    ) -> Result<Option<OutputCheck>> {
-        let mut check = OutputCheck::default();
-        let scope = Scope::new(&self.inputs.files, runs);
-        for stage in &self.pipeline.stages {
-            let Some(directory) = rerun::restored_directory(stage) else {
-                continue;
-            };
-            let choice = Choice {
-                stage: Some(stage.name.clone()),
-                ..small_pages(queue::State::Done)
-            };
-            let lacks_output =
-                |item: &_| scope.contains(item) && check.lacks_output(item, &directory);
-            if !select(broker, choice, lacks_output).await?.is_empty() {
-                return Ok(None);
-            }
-        }
-        Ok(Some(check))
     }
 }
 
@@ -223,15 +221,30 @@ impl Queued {
     /// Reports the result after all items have ended, and returns the exit code. Replaced results stay for `retention`.
     pub(crate) async fn end(&self, retention: Duration) -> Result<u8> {
         let command = &self.command;
+        let mut examined = &*self.inputs;
+        if let Some(settled) = &self.settled {
+            settled
+                .check
+                .report(&command.queue, Some(&self.state))
+                .await?;
+            if !settled.may_be_overwritten(&command.queue).await? {
+                examined = &settled.changed;
+            }
+        }
         let (conclusion, gaps) = command
-            .wait_and_conclude(&self.call, &self.awaited, &self.inputs)
+            .wait_and_conclude(&self.call, &self.awaited, examined)
             .await?;
         command
             .report(&self.call, &conclusion, Some(&self.state))
             .await?;
         let mut remaining = 0;
         if conclusion.pruning != Pruning::Skip {
-            let mut obsolete = command.obsolete(&self.inputs, Examined::Finished).await?;
+            let mut obsolete = command.obsolete(examined, Examined::Finished).await?;
+            if self.settled.is_some() {
+                let ids = Vec::from_iter(self.inputs.files.iter().map(|input| &input.id));
+                obsolete.spare(self.inputs.paths());
+                obsolete.spare_outputs_of(&command.queue, &ids).await?;
+            }
             self.narrow(&mut obsolete).await?;
             remaining = obsolete.settle(conclusion.pruning)?;
         }

@@ -43,6 +43,8 @@ pub(super) struct AwaitedItems {
     /// Some files of this call are missing in the submission, so it stays open. Only the others are
     /// awaited.
     is_incomplete: bool,
+    /// The number of finished items of inputs that the call has left out.
+    pub(super) done_before: u64,
 }
 
 /// Number of awaited items in each state.
@@ -79,6 +81,7 @@ impl AwaitedItems {
                 .map(|at| inputs[*at].id.clone())
                 .collect(),
             is_incomplete: awaited.is_incomplete,
+            done_before: 0,
         }
     }
 }
@@ -265,6 +268,7 @@ impl QueueCommand {
 
     pub(super) async fn tally(&self, awaited: &AwaitedItems) -> Result<Tally> {
         let mut tally = Tally::default();
+        tally.items.done = awaited.done_before;
         for name in &awaited.submissions {
             let request = ask::SubmissionStatus(name.clone());
             let run = self.ask_with_retries(&request).await?;

@@ -274,3 +274,28 @@ fn results_from_before_a_forced_call_do_not_return() {
         make(&dir, &[], 0, &["report"]);
     }
 }
+
+#[test]
+fn a_changed_input_that_overwrites_the_output_of_an_unchanged_one_fails() {
+    let dir = Dir::new();
+    // Each input names its output in its first line.
+    write_stages(
+        &dir,
+        &[("job", "cp {in} {out_dir}/$(head -1 {in})", "publish: out")],
+    );
+    dir.write("in/a", "x\nfrom a");
+    dir.write("in/b", "y\nfrom b");
+    call(&dir, "in", 0);
+
+    dir.write("in/b", "y\nedited");
+    dir.write("in/c", "z\nadded");
+    let output = call(&dir, "in", 0);
+    assert_says(&output, "job: 2 ran");
+    assert!(output.stdout.starts_with(b"done=3 "), "{output:?}");
+
+    dir.write("in/b", "x\nfrom b");
+    assert_says(&call(&dir, "in", 1), "overwritten during this call");
+    dir.write("in/b", "y\nfrom b");
+    call(&dir, "in", 0);
+    assert_eq!(dir.files("out")["x"], "x\nfrom a");
+}

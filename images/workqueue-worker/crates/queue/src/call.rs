@@ -9,6 +9,7 @@ mod facts;
 mod plan;
 mod request;
 mod restart;
+mod settled;
 mod waiting;
 
 use anyhow::Result;
@@ -18,6 +19,7 @@ pub use self::facts::{Ending, KnownInput, KnownSubmission};
 pub use self::plan::{Batch, InputKeys, Payload, Plan};
 pub use self::request::{Call, CallError, CallRequest, Ids, QueueSetup, Repeat};
 pub use self::restart::{Reason, Restart};
+pub use self::settled::SettledOutputs;
 pub use self::waiting::Awaited;
 use crate::id::SubmissionName;
 use crate::machine::Receipt;

@@ -36,7 +36,8 @@ pub(super) struct Client<'a> {
 /// A call whose work is in the queue.
 pub(super) struct Waiting {
     enqueued: Enqueued,
-    ids: Vec<ItemId>,
+    /// The inputs with which the call concludes.
+    pub(super) ids: Vec<ItemId>,
 }
 
 impl<'a> Client<'a> {

@@ -6,7 +6,7 @@ use super::client::{Client, FrontEnd, Waiting};
 use super::edits::{Project, step};
 use super::random_edits::{check_seeds, edit};
 use super::*;
-use crate::call::{CallResult, Pruning, Repeat};
+use crate::call::{CallResult, Pruning, Repeat, SettledOutputs};
 use crate::id::{ItemId, input_id};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -308,6 +308,63 @@ fn submit_without_replace_publishes_the_results_of_a_fresh_call_or_fails() {
 #[test]
 fn make_publishes_the_results_of_a_fresh_call() {
     check_seeds(20, |seed| check_calls(World::new(FrontEnd::Make, seed)));
+}
+
+/// Plays `make` with only the inputs that have changed since its last success, among them some with the same output.
+fn check_calls_without_settled_inputs(seed: u64) {
+    let mut world = World::new(FrontEnd::Make, seed);
+    for _ in 0..world.rng.below(4) {
+        world.edit_stages();
+    }
+    let mut settled: Vec<ItemId> = Vec::new();
+    for _ in 0..ROUNDS {
+        world.edit_files();
+        let ids = world.ids();
+        settled.retain(|id| ids.contains(id));
+        let Some(mut outputs) = SettledOutputs::new(world.project.bench.queue.pipeline()) else {
+            return;
+        };
+        let items = world.project.ask(ask::List(Choice::default())).items;
+        for item in items.iter().filter(|item| settled.contains(&item.root)) {
+            outputs.add(item);
+        }
+
+        let mut changed = ids.clone();
+        changed.retain(|id| !settled.contains(id));
+        let mut call = Client::new(
+            &mut world.project,
+            FrontEnd::Make,
+            changed.clone(),
+            Repeat::Nothing,
+        )
+        .begin();
+        world.project.work(usize::MAX);
+        let query = PublishedQuery {
+            ids: changed,
+            current: true,
+            ..PublishedQuery::default()
+        };
+        if outputs.may_be_overwritten_by(&world.project.ask(ask::Published(query)).published) {
+            call.ids.clone_from(&ids);
+        }
+        let is_success = call.end(&mut world.project).result == CallResult::Success;
+
+        let expected = world.fresh_outputs();
+        assert_eq!(is_success, expected.is_some());
+        settled.clear();
+        if let Some(expected) = expected {
+            world.assert_published(&expected);
+            settled = ids;
+        }
+        if world.rng.one_in(3) {
+            world.expire();
+        }
+    }
+}
+
+#[test]
+fn make_without_its_settled_inputs_publishes_the_results_of_a_fresh_call() {
+    check_seeds(40, check_calls_without_settled_inputs);
 }
 
 #[test]
