@@ -133,7 +133,9 @@ fn document(args: &docs::DocsArgs) -> Result<ExitCode> {
     let command = config::command();
     let metrics = metrics::declared();
     docs::run(args, |text| {
-        docs::reference_page(text, &IMAGE, &command, &[RELOAD], &metrics)
+        let text = docs::reference_page(text, &IMAGE, &command, &[RELOAD], &metrics)?;
+        let submit = <config::SubmitArgs as clap::Args>::augment_args(clap::Command::new("submit"));
+        docs::splice(&text, "submit-flags", &docs::flags_table(&submit))
     })
 }
 

@@ -64,7 +64,7 @@ pub(crate) struct Args {
     pub test_conf: bool,
 
     /// Run in the background; return once the proxy accepts connections
-    #[arg(short = 'd', long)]
+    #[arg(short = 'd', long, hide_short_help = true)]
     pub daemonize: bool,
 
     /// Describe the values on the statistics port and exit
@@ -103,7 +103,7 @@ pub(crate) struct Args {
     pub stats_interval: u64,
 
     /// Write the PID to this file, and delete it on exit
-    #[arg(short = 'p', long, value_name = "FILE")]
+    #[arg(short = 'p', long, value_name = "FILE", hide_short_help = true)]
     pub pid_file: Option<PathBuf>,
 
     /// Ignored; accepted for nutcracker compatibility

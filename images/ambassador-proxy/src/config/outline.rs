@@ -13,7 +13,7 @@ pub(super) const HELP: Outline = Outline {
             arguments: "locate -c nutcracker.yml --pool db user:42",
         },
     ],
-    common_flags: &["workers"],
+    common_flags: &["listen", "workers"],
     subcommand_flags: &[],
     rare_commands: &[],
     groups: &[(

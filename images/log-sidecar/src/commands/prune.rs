@@ -1,4 +1,4 @@
-//! `prune`: deletes the generations that have not grown for a given time.
+//! `prune`: deletes the generations whose last upload is older than a given time.
 
 mod own_logs;
 mod scope;

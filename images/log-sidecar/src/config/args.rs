@@ -248,7 +248,7 @@ pub(crate) struct PruneArgs {
     pub(crate) common: CommonArgs,
     #[command(flatten)]
     pub(crate) owner: OwnerArgs,
-    /// Delete logs that have not grown for this long, such as 90d
+    /// Delete logs whose last upload is this old, such as 90d
     #[arg(long, value_name = "DURATION", value_parser = retention)]
     pub(crate) keep: Duration,
     /// List the logs that would be deleted, and delete nothing
