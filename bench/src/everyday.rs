@@ -8,7 +8,7 @@ use anyhow::Result;
 use crate::comparison::Case;
 use crate::figures::{Figures, Subject, measure_in_turn};
 use crate::table::thousands;
-use crate::{Bench, Program, Report, child};
+use crate::{Bench, Program, Report, child, usage};
 
 const ROUNDS: usize = 3;
 
@@ -86,6 +86,14 @@ pub(crate) struct Shell {
     program: Program,
     dir: PathBuf,
     cores: Vec<usize>,
+    counted: Counted,
+}
+
+/// The time that counts.
+#[derive(Clone, Copy)]
+pub(crate) enum Counted {
+    Elapsed,
+    Cpu,
 }
 
 impl Shell {
@@ -94,10 +102,15 @@ impl Shell {
             program: program.clone(),
             dir: dir.to_owned(),
             cores: cores.to_vec(),
+            counted: Counted::Elapsed,
         }
     }
 
-    /// Returns the elapsed time.
+    pub(crate) fn counting(self, counted: Counted) -> Self {
+        Self { counted, ..self }
+    }
+
+    /// Returns the time that counts.
     pub(crate) fn run(&self, script: &str) -> Result<Duration> {
         let mut command = child::command(
             Path::new("bash"),
@@ -110,9 +123,13 @@ impl Shell {
             ("AWS_ACCESS_KEY_ID", "any"),
             ("AWS_SECRET_ACCESS_KEY", "any"),
         ]);
+        let cpu_before = usage::cpu_of_ended()?;
         let start = Instant::now();
         child::run(&mut command)?;
-        Ok(start.elapsed())
+        Ok(match self.counted {
+            Counted::Elapsed => start.elapsed(),
+            Counted::Cpu => usage::cpu_of_ended()? - cpu_before,
+        })
     }
 
     /// Times `script`. The scripts that prepare it and check its result do not count.
