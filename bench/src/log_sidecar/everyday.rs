@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use jiff::Timestamp;
-use testing::{Rng, http};
+use testing::Rng;
 
 use super::store::Store;
-use crate::everyday::{Operation, Pair, Shell};
-use crate::{Bench, Program, Report, machine, write_file};
+use crate::everyday::{Counted, Operation, Pair, Shell};
+use crate::{Bench, Program, Report, http, machine, write_file};
 
 const LATENCY: Duration = Duration::from_millis(20);
 const PREFIX: &str = "logs/dt={date}";
@@ -37,12 +37,12 @@ const SORT: Operation = Operation {
     ..SINCE
 };
 const DATED: Operation = Operation {
-    label: "Time to save SIZE MB with `date-from: lines`",
+    label: "CPU time to save SIZE MB with `date-from: lines`",
     alternative: "plain saving",
     ..SINCE
 };
 const REDACTED: Operation = Operation {
-    label: "Time to save SIZE MB with all presets of `redact`",
+    label: "CPU time to save SIZE MB with all presets of `redact`",
     aim: 3.0,
     ..DATED
 };
@@ -94,7 +94,8 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         (REDACTED, "redact: [token, email, address, card]"),
     ] {
         operation.measure(bench, report, |program, dir, megabytes| {
-            let shell = shell(program, dir);
+            // A drain also waits for a fixed time.
+            let shell = shell(program, dir).counting(Counted::Cpu);
             write_log(dir, "app", megabytes * 1_000_000)?;
             configure(dir, "plain", &local_store(dir))?;
             configure(dir, "option", &format!("{}\n{setting}", local_store(dir)))?;
@@ -153,7 +154,7 @@ fn write_log(dir: &Path, name: &str, bytes: usize) -> Result<()> {
 
     fs::create_dir_all(dir.join("logs"))?;
     let mut file = BufWriter::new(File::create(dir.join(format!("logs/{name}.log")))?);
-    let mut rng = Rng::from_environment();
+    let mut rng = Rng::new(1);
     let lines = u32::try_from(bytes / LINE_BYTES)?;
     let now = Timestamp::now();
     for remaining in (0..lines).rev() {
@@ -233,21 +234,25 @@ fn delete_in_bulk(store: SocketAddr, keys: &[&String]) -> Result<Duration> {
     const KEYS_PER_REQUEST: usize = 1000;
     const CONNECTIONS: usize = 16;
 
+    let send = |method: &str, path: &str, body: &str| {
+        http::Client::connect(store.port(), Duration::from_secs(10))?
+            .call(&http::request(method, path, body))
+    };
     let start = Instant::now();
     for _ in keys.chunks(KEYS_PER_REQUEST) {
-        http::get(store, "/bucket?list-type=2")?;
+        send("GET", "/bucket?list-type=2", "")?;
     }
     let seals = Vec::from_iter(keys.iter().filter(|key| key.contains("seal")));
     for some in seals.chunks(CONNECTIONS) {
         thread::scope(|scope| {
             for seal in some {
-                scope.spawn(move || http::get(store, &format!("/bucket/{seal}")));
+                scope.spawn(move || send("GET", &format!("/bucket/{seal}"), ""));
             }
         });
     }
     for some in keys.chunks(KEYS_PER_REQUEST) {
         let body: String = some.iter().map(|key| format!("<Key>{key}</Key>")).collect();
-        http::post(store, "/bucket?delete", &body)?;
+        send("POST", "/bucket?delete", &body)?;
     }
     Ok(start.elapsed())
 }
