@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 use testing::free_port;
 
-use crate::everyday::{Operation, Pair, Run, Shell};
+use crate::everyday::{Counted, Operation, Pair, Run, Shell};
 use crate::{Bench, Program, Report, child, usage, write_file};
 
 const PORTS: &str = "--probe-addr 127.0.0.1:0 --admin-addr 127.0.0.1:0";
@@ -55,7 +55,7 @@ pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         create_files(&dir.join("ref"), files)?;
         let run = |deps: &str| {
             let stages = format!("copy: {{{COPY}, publish: out, deps: [{deps}]}}");
-            through_queue(bench, program, dir, stages, Counted::CpuOfQueue)
+            through_queue(bench, program, dir, stages, Counted::Cpu)
         };
         Ok(Pair {
             ours: run("ref"),
@@ -131,13 +131,7 @@ fn rerun(shell: &Shell, dir: &Path, files: usize, script: &str) -> Result<Pair<'
     })
 }
 
-#[derive(Clone, Copy)]
-enum Counted {
-    Elapsed,
-    CpuOfQueue,
-}
-
-/// Submits the directory `in` to a new queue, and waits for the results.
+/// Submits the directory `in` to a new queue, and waits for the results. The CPU time is that of the queue alone.
 fn through_queue<'b>(
     bench: &'b Bench,
     program: &Program,
@@ -166,7 +160,7 @@ fn through_queue<'b>(
         shell.run("diff -r --exclude '.*' in out")?;
         Ok(match counted {
             Counted::Elapsed => elapsed,
-            Counted::CpuOfQueue => cpu,
+            Counted::Cpu => cpu,
         })
     })
 }
