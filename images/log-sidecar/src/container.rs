@@ -5,9 +5,11 @@
 //! [`Entry::is_complete`] marks the last one.
 
 use std::borrow::Cow;
+use std::sync::LazyLock;
 
 use clap::ValueEnum;
 use jiff::Timestamp;
+use memchr::memmem::Finder;
 use memchr::memrchr;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -120,6 +122,10 @@ impl<'l> Entry<'l> {
 
     /// Reads `{"log":"text\n","stream":"stdout","time":"2026-12-22T07:00:00.123456789Z"}`.
     fn parse_docker(line: &'l [u8]) -> Option<Self> {
+        // Most JSON lines are an application's own, and searching them is cheaper than parsing them.
+        static STREAM: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(br#""stream""#));
+        STREAM.find(line)?;
+
         let entry: DockerEntry<'_> = serde_json::from_slice(line).ok()?;
         let is_complete = entry.log.ends_with('\n');
         let text = match entry.log {
