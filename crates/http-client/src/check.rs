@@ -14,9 +14,9 @@ const BODY_TIME_MAX: Duration = Duration::from_millis(200);
 /// Which certificates of a server a client accepts.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Certificates {
-    /// Those that the system's authorities have signed for the server's name.
+    /// Certificates that the system's authorities have signed for the server's name.
     Verified,
-    /// All, as the kubelet does.
+    /// Any certificate, as for the kubelet.
     Any,
 }
 

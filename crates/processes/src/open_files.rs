@@ -28,7 +28,7 @@ pub fn written_by(pid: Pid) -> io::Result<Vec<PathBuf>> {
 /// Whether the file behind a link in `/proc/PID/fd` was opened for writing, as the permissions of the link show.
 ///
 /// # Errors
-/// As for [`written_by`].
+/// The process belongs to another user, or has closed the descriptor.
 pub fn allows_writing(descriptor: &Path) -> io::Result<bool> {
     Ok(fs::symlink_metadata(descriptor)?.mode() & 0o200 != 0)
 }

@@ -1,4 +1,4 @@
-//! What all supervisors share. A supervisor is a second process of an image's binary, which runs between the image and
+//! Sets up a supervisor. A supervisor is a second process of an image's binary, which runs between the image and
 //! a command, and ends all processes of that command.
 
 use std::io;

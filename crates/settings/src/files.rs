@@ -45,7 +45,7 @@ pub fn decode(bytes: &[u8], encoding: &'static Encoding) -> Result<String, NotTe
 /// Reads a text file in UTF-8, or in UTF-16 with a byte order mark.
 ///
 /// # Errors
-/// As for [`read_bytes`]. The kind of the error is also `InvalidData` if the file is not text.
+/// [`read_bytes`] fails, or the file is not text, which gives an error of the kind `InvalidData`.
 pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<String> {
     Ok(decode(&read_bytes(path, bytes_max)?, UTF_8)?)
 }

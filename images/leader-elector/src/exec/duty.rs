@@ -1,4 +1,4 @@
-//! What a leader attends to while its command runs or its job waits.
+//! Holds the events that a leader watches while its command runs or its job waits.
 
 use super::leadership::Leadership;
 use super::network::NetworkWatch;

@@ -31,7 +31,7 @@ pub(super) struct KnownMinute {
     pub(super) start: MinuteStart,
 }
 
-/// What the spelling of a minute stands for.
+/// The meaning of one spelling of a minute.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MinuteStart {
     /// `None` for a number since the epoch, which is read whole.
@@ -39,7 +39,7 @@ pub(super) struct MinuteStart {
     pub(super) has_zone: bool,
 }
 
-/// What the text of a line shows without the parser.
+/// The result of comparing a line with the known minutes, without the parser.
 pub(super) enum Recognition {
     /// Nothing in the line looks like a timestamp.
     Untimed,

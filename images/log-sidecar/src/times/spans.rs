@@ -25,7 +25,7 @@ const BYTES_PER_PARSED_LINE: usize = 8192;
 const LINE_BYTES_MAX: usize = 1024 * 1024;
 
 struct Reader {
-    /// It knows only minutes that `span` contains.
+    /// Has only the minutes that `span` contains.
     times: LineTimes,
     span: Option<Span>,
     /// With `time-format`: the last parsed line, up to its minute.

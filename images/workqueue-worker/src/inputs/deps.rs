@@ -39,7 +39,7 @@ struct StageDeps {
     checked_at: Instant,
 }
 
-/// What the entries of one stage match.
+/// The paths that the `deps` of one stage match.
 #[derive(Default)]
 struct Found {
     /// Encoded names and paths, sorted.

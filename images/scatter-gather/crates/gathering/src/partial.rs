@@ -7,10 +7,10 @@ use crate::json::{Json, Pointer, is_truthy, member};
 /// The members with which the leaves of a route mark a response as partial.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum PartialMarks {
-    /// Those of Elasticsearch and OpenSearch, in a response that has `_shards`.
+    /// The members of Elasticsearch and OpenSearch, in a response that has `_shards`.
     #[default]
     Elasticsearch,
-    /// Those that the route lists.
+    /// The members that the route lists.
     At(Vec<Pointer>),
 }
 

@@ -75,7 +75,7 @@ pub struct ClientRequest {
     pub body: Bytes,
 }
 
-/// Who gets an [`envelope`], which decides what it contains.
+/// The receiver of an [`envelope`], which decides its content.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Reader {
     /// The client gets no request headers. They may hold a cookie that scripts must not read, or a gateway's token.

@@ -14,7 +14,7 @@ struct Column<'p> {
     at: &'p Pointer,
     /// The first step of the pointer in a row that is an object. `None` if the column is the whole row.
     name: Option<Cow<'p, str>>,
-    /// That step in a row that is a list.
+    /// The first step of the pointer in a row that is a list.
     index: Option<usize>,
     rest: Pointer,
 }

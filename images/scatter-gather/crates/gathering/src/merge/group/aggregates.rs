@@ -170,7 +170,7 @@ impl Groups<'_> {
         self.rows.sort_value(best, column)
     }
 
-    /// What the merged row of a group has for a field of `by`.
+    /// The value that the merged row of a group has in a field of `by`.
     fn merged_value(
         &self,
         members: Members<'_>,
