@@ -233,15 +233,13 @@ fn broken_yaml_names_its_line() {
         &["--config", "e.yml"],
         &[UP],
         "timeout: 1s\nlog:\u{a0}debug\ngrace: 5s\n",
-        &expect![
-            "e.yml:2: not valid YAML: line 2, column 5 has a non-breaking space (U+00A0), which looks like a space; type a space instead"
-        ],
+        &expect!["e.yml:2: not valid YAML: simple key expected ':'"],
     );
     refused(
         &["--config", "e.yml"],
         &[UP],
         "```yaml\ntimeout: 1s\n```\n",
-        &expect!["e.yml:1: not valid YAML: a line with ``` is part of Markdown; remove the line"],
+        &expect!["e.yml:1: not valid YAML: unexpected character: ``'"],
     );
 }
 

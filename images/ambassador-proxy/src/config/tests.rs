@@ -269,7 +269,7 @@ fn errors_describe_a_wrong_structure() {
     expect!["nutcracker.yml:2: alpha.listen: not valid YAML: unclosed bracket '['"]
         .assert_eq(&refusal("alpha:\n  listen: [\n"));
     expect![
-        "nutcracker.yml:2: not valid YAML: tabs disallowed within this context (block indentation)"
+        "nutcracker.yml:2: alpha: not valid YAML: tabs disallowed within this context (block indentation)"
     ]
     .assert_eq(&refusal("alpha:\n\tlisten: 1\n"));
     expect![
