@@ -119,6 +119,7 @@ impl Node {
         let anchors = HashMap::new();
         let mut tree = Tree {
             file,
+            text,
             events,
             keys: Vec::new(),
             anchors,
@@ -187,6 +188,7 @@ pub fn integer(text: &str) -> Option<i128> {
 /// Builds the tree of a document from the events of the parser.
 struct Tree<'f, E> {
     file: &'f Path,
+    text: &'f str,
     events: E,
     /// The keys that lead to the value that is being read.
     keys: Vec<String>,
@@ -228,8 +230,21 @@ impl<'t, E: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Tree<'_, E> {
                     ErrorKind::TabInPlainScalar => "; indent the next line with spaces",
                     _ => "",
                 };
-                let line = error.marker().line().max(1) as u64;
-                return Err(self.error(line, &format!("not valid YAML: {}{remedy}", error.info())));
+                let line = error.marker().line().max(1);
+                // The parser's message would look wrong to a reader who cannot see the character.
+                let mut characters = self.text.lines().nth(line - 1).unwrap_or_default().chars();
+                let unseen = characters.find(|it| pasted::is_invisible(*it));
+                let unseen = unseen.map_or_default(|it| {
+                    format!(
+                        "; delete the character U+{:04X}, or type a space",
+                        u32::from(it)
+                    )
+                });
+                let line = line as u64;
+                return Err(self.error(
+                    line,
+                    &format!("not valid YAML: {}{remedy}{unseen}", error.info()),
+                ));
             }
             None => return Err(self.error(1, "not valid YAML: the document ends too early")),
         };

@@ -233,7 +233,9 @@ fn broken_yaml_names_its_line() {
         &["--config", "e.yml"],
         &[UP],
         "timeout: 1s\nlog:\u{a0}debug\ngrace: 5s\n",
-        &expect!["e.yml:2: not valid YAML: simple key expected ':'"],
+        &expect![
+            "e.yml:2: not valid YAML: simple key expected ':'; delete the character U+00A0, or type a space"
+        ],
     );
     refused(
         &["--config", "e.yml"],
