@@ -203,7 +203,7 @@ fn write_canonical(text: &mut String, value: Json<'_>) {
             let mut members: Vec<_> = raw_members(value)
                 .map(|(name, member)| (canonical(name), member))
                 .collect();
-            // Of members with the same name, the last one counts.
+            // If several members have the same name, the last one counts.
             members.reverse();
             members.sort_by(|(one, _), (other, _)| one.cmp(other));
             members.dedup_by(|(one, _), (other, _)| one == other);
