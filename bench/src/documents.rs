@@ -1,5 +1,4 @@
-//! Writes the files of a run: the short page, its plots, the page with all other results, and the
-//! table of the front page.
+//! Writes the files of a run: the short page, its plots, and the page with all other results.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,11 +7,10 @@ use anyhow::{Context, Result};
 
 use crate::origin::Origin;
 use crate::report::Report;
-use crate::{Image, front_page, headline, page, plot, root, write_file};
+use crate::{Image, headline, page, plot, write_file};
 
 /// The paths of the pages.
 pub(crate) struct Documents {
-    front_page: PathBuf,
     short_page: PathBuf,
     full_page: PathBuf,
 }
@@ -21,7 +19,6 @@ impl Documents {
     /// The pages below `dir`, at the paths that they have in the repository.
     pub(crate) fn new(dir: PathBuf) -> Self {
         Self {
-            front_page: dir.join("README.md"),
             short_page: dir.join("docs/benchmarks.md"),
             full_page: dir.join("bench/results.md"),
         }
@@ -33,13 +30,10 @@ impl Documents {
         create(&self.full_page, &page::empty_full_page())
     }
 
-    /// Replaces the plot of an image, its section on both benchmark pages, and its rows on the front page.
+    /// Replaces the plot of an image, and its section on both benchmark pages.
     pub(crate) fn write(&self, image: &Image, report: &Report, origin: &Origin) -> Result<()> {
         if !self.short_page.exists() {
             self.begin(origin)?;
-        }
-        if !self.front_page.exists() {
-            create(&self.front_page, &read(&root().join("README.md"))?)?;
         }
 
         let ordinary = report.ordinary.as_deref().unwrap_or(image.ordinary);
@@ -55,10 +49,6 @@ impl Documents {
         update(&self.full_page, |text| {
             let section = page::full_section(image, &headlines, report);
             page::replace_section(text, image.name, &section)
-        })?;
-        update(&self.front_page, |text| {
-            let comparisons = headline::ordinary(&report.comparisons, ordinary)?;
-            front_page::replace_rows(text, image.name, comparisons)
         })
     }
 }

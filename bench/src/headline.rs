@@ -13,7 +13,7 @@ pub(crate) struct Headline<'a> {
 }
 
 /// Returns the comparisons with the label `first`, and then those of the further ordinary cases.
-pub(crate) fn ordinary<'a>(all: &'a [Comparison], first: &str) -> Result<Vec<&'a Comparison>> {
+fn ordinary<'a>(all: &'a [Comparison], first: &str) -> Result<Vec<&'a Comparison>> {
     let mut chosen: Vec<&Comparison> = all.iter().filter(|it| it.case.label == first).collect();
     ensure!(
         !chosen.is_empty(),

@@ -10,8 +10,7 @@
 //!   `supplied` has the peers that the user supplies.
 //! - For the results: `report` has everything that was measured, and `headline` chooses the
 //!   ordinary, the best and the worst `comparison`. `page` and `plot` format these three,
-//!   `front_page` puts the ordinary one into the README, `table` formats tables, `origin` says
-//!   where the figures come from, and `documents` writes the files.
+//!   `table` formats tables, `origin` says where the figures come from, and `documents` writes the files.
 //!
 //! Timings are reported, never asserted: a run fails only on wrong responses.
 
@@ -28,7 +27,6 @@ mod container_init;
 mod documents;
 mod everyday;
 mod figures;
-mod front_page;
 mod headline;
 mod http;
 mod image;
@@ -74,8 +72,8 @@ const IMAGES: [&Image; 7] = [
 /// Time between two checks of a condition. Short, because the waiting time is often the result.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
-/// Benchmark images against the tools that they replace, and write docs/benchmarks.md,
-/// bench/results.md and the table in README.md.
+/// Benchmark images against the tools that they replace, and write docs/benchmarks.md
+/// and bench/results.md.
 #[derive(Parser, Clone, Default)]
 #[command(name = "cargo xtask bench")]
 struct Options {

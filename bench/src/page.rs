@@ -21,7 +21,7 @@ Parentheses give the range of the ratio, without the highest and the lowest 10 %
 
 Ratios of memory compare resident memory. Its private part excludes mapped files such as the binary, which the pods of a node share.
 
-**Docker's health check costs more than an idle container.** Under Docker 20.10 and runc 1.1.5, one check took 49 ms of CPU time, and one of an empty program 46 ms. Every 5 seconds, that is 35 CPU seconds per hour, whereas an idle image uses 0.5 to 1.3. You can [lengthen the interval](operate/health.md#docker-healthcheck-without-curl).
+**Docker's health check costs more than an idle container.** Under Docker 20.10 and runc 1.1.5, one check took 49 ms of CPU time, and one of an empty program 46 ms. Every 5 seconds, that is 35 CPU seconds per hour, whereas an idle image uses 0.5 to 1.3. You can [lengthen the interval](operate/status.md#health-checks).
 
 **These replaced tools were not measured:** the Kubernetes leader-elector, dumb-init and catatonit.
 ";

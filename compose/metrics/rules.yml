@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=../../schemas/jmx-rules.schema.json
 # Turns the JMX beans of the shop into metrics. The file has the format of jmx_exporter.
 hostPort: 127.0.0.1:9010
-# The metrics jvm_* and process_* need no rules: see docs/metrics-adapter/jvm-metrics.md.
+# The metrics jvm_* and process_* need no rules: see docs/metrics-adapter/reference.md.
 includeObjectNames: ["shop:*"]
 rules:
   # With attrNameSnakeCase, the attribute `Placed` is matched as `placed`.

@@ -86,7 +86,7 @@ const PORT_ROWS: &str = "| {name} | `[::]:{probe}` | Probe | None | No |\n\
 const END_TO_END: &str =
     "\n#[test]\nfn {module}() {\n    lines_of_the_readme(\"{name}\", {probe});\n}\n";
 /// The row of the image in the table of the top README.
-const README_ROW: &str = "| {about} | [`{name}`](images/{name}/README.md) | | |";
+const README_ROW: &str = "| {about} | [`{name}`](images/{name}/README.md) | |";
 /// The entries of the image in the manual's table of contents.
 const CONTENTS_LINES: &str = "\
 - [{name}](../images/{name}/README.md)

@@ -1,5 +1,5 @@
 # Adds leader-elector with the Raft backend, in place of the component leader-elector and with the same label.
-# See docs/kubernetes.md for details.
+# See docs/leader-elector/backends.md for details.
 #
 #   components: [patterns/kubernetes/components/leader-elector-raft]
 #

@@ -1,10 +1,10 @@
 # Adds leader-elector to each workload with the label `container-patterns/leader-elector: enabled`.
-# See docs/kubernetes.md for details.
+# See docs/leader-elector/backends.md for details.
 #
 #   components: [patterns/kubernetes/components/leader-elector]
 #
 # The application sends its requests to localhost:4040. Leases are stored as Kubernetes Lease objects,
-# so the pod needs its own ServiceAccount, with the Role of docs/kubernetes.md.
+# so the pod needs its own ServiceAccount, with the Role of docs/leader-elector/backends.md.
 # For further settings, put the file leader-elector.yml into a ConfigMap named leader-elector.
 # The included component leader-exec runs a program such as cron only in the pod that leads.
 apiVersion: kustomize.config.k8s.io/v1alpha1

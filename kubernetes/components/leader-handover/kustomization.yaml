@@ -1,6 +1,6 @@
 # For `mode: auto`: releases the lease as soon as the leader's pod is deleted, while its application
 # still drains. Name this component after leader-elector or leader-elector-raft. See
-# docs/leader-elector/how-to.md for details.
+# docs/leader-elector/backends.md for details.
 #
 #   components:
 #     - patterns/kubernetes/components/leader-elector

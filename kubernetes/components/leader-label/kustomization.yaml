@@ -1,6 +1,6 @@
 # Keeps the label `container-patterns/leader: "true"` on the pod that leads, so that a Service can
 # select it. Name this component after leader-elector or leader-elector-raft. The Role of the pod must allow
-# `list` and `patch` on pods. See docs/kubernetes.md for details.
+# `list` and `patch` on pods. See docs/leader-elector/backends.md for details.
 #
 #   components:
 #     - patterns/kubernetes/components/leader-elector

@@ -12,8 +12,10 @@ use crate::child;
 /// Printed after each example, to know which output belongs to which one.
 const END_OF_EXAMPLE: &str = "--- end of the example ---";
 
-/// Marks a page that `tests/e2e/tests/containers/manual.rs` runs in containers.
+/// Marks a page of the baseline's manual that runs in the containers of its quickstart.
 const AFTER_QUICKSTART: &str = "continue from [the quickstart]";
+/// Variable with the directory of the baseline's manual. `cargo xtask compat` sets it.
+const BASELINE_MANUAL: &str = "TEST_MANUAL";
 
 /// One `sh` block of a page.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -28,8 +30,8 @@ pub struct Example {
     pub output: Option<String>,
 }
 
-/// The pages in `docs/IMAGE/` whose commands run on the host, as paths from the root of the repository: `binary.md`, and
-/// then the others by name. `tests/e2e/tests/containers/manual.rs` runs the quickstart and the README.
+/// The pages in `docs/IMAGE/`, as paths from the root of the repository. In the baseline's manual, `binary.md` comes first,
+/// and the quickstart is left to `tests/e2e`.
 ///
 /// # Panics
 /// The image has no directory in `docs/`.
@@ -68,26 +70,54 @@ pub fn read(page: &str) -> String {
 /// The directory whose pages the tests follow: that in the variable `TEST_MANUAL`, or else the repository.
 #[must_use]
 pub fn source() -> PathBuf {
-    std::env::var_os("TEST_MANUAL").map_or_else(crate::repository, PathBuf::from)
+    std::env::var_os(BASELINE_MANUAL).map_or_else(crate::repository, PathBuf::from)
 }
 
-/// The examples of all [`pages`] of an image, in their order. `program` is the built program, which has the name of
-/// its image.
+fn is_baseline() -> bool {
+    std::env::var_os(BASELINE_MANUAL).is_some()
+}
+
+/// The examples of an image that need no container, in groups that each begin in an empty directory. `program` is the
+/// built program, which has the name of its image.
+///
+/// Each of the [`pages`] is a group, so that none can depend on another, and so is `tests/walkthroughs/IMAGE.md`. The
+/// pages of the baseline build on each other, and form one group.
 ///
 /// # Panics
-/// The manual has no example.
+/// The manual has no such example.
 #[must_use]
-pub fn examples(program: &str) -> Vec<Example> {
+pub fn sessions(program: &str) -> Vec<Vec<Example>> {
     let image = Path::new(program).file_name().unwrap().to_str().unwrap();
-    let mut examples = Vec::new();
-    for page in pages(image) {
+    let mut pages = pages(image);
+    if !is_baseline() {
+        pages.push(format!("tests/walkthroughs/{image}.md"));
+    }
+
+    let mut sessions = Vec::new();
+    for page in pages {
         let text = read(&page);
-        if !text.contains(AFTER_QUICKSTART) {
-            examples.extend(parse(&page, &text));
+        let mut examples = parse(&page, &text);
+        examples.retain(|example| !example.needs_container());
+        if !examples.is_empty() && !text.contains(AFTER_QUICKSTART) {
+            sessions.push(examples);
         }
     }
-    assert!(!examples.is_empty(), "the manual of {image} has no example");
-    examples
+    assert!(!sessions.is_empty(), "the manual of {image} has no example");
+    if is_baseline() {
+        return vec![sessions.concat()];
+    }
+    sessions
+}
+
+/// The examples of the one page of an image that has a command with this text.
+///
+/// # Panics
+/// No page has such a command.
+#[must_use]
+pub fn examples_beside(image: &str, command: &str) -> Vec<Example> {
+    let mut examples = pages(image).into_iter().map(|it| parse(&it, &read(&it)));
+    let found = examples.find(|page| page.iter().any(|it| it.commands.contains(command)));
+    found.unwrap_or_else(|| panic!("the manual of {image} has no command with {command}"))
 }
 
 /// The examples of a page, whose path begins at the root of the repository.

@@ -25,10 +25,12 @@ pub(super) fn run() -> Result<()> {
         "Both processes have stopped. To run the sidecar for your own application, with /metrics on port 9102:\n"
     );
     println!("    {binary} --statsd-listen 127.0.0.1:8125\n");
-    println!("To try the other images without containers, build them and follow their pages:\n");
+    println!(
+        "To try the other images without containers, build them. Each binary takes the arguments of its image:\n"
+    );
     println!("    cargo xtask dist --profile dev && export PATH=\"$PWD/dist:$PATH\"\n");
     for image in all_images()?.iter().filter(|image| *image != IMAGE) {
-        println!("    docs/{image}/binary.md");
+        println!("    images/{image}/README.md");
     }
     Ok(())
 }

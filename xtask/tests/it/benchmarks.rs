@@ -17,38 +17,35 @@ fn rows(text: &str) -> Vec<Vec<&str>> {
 }
 
 #[test]
-fn the_front_page_has_the_ordinary_results_of_each_image_and_no_other_figure() {
+fn each_figure_of_the_front_page_is_an_ordinary_result_of_its_image() {
     let benchmarks = read("docs/benchmarks.md");
-    let mut expected = Vec::new();
-    for image in images() {
-        // A new image has no benchmark yet.
-        let Some(results) = section(&benchmarks, &image) else {
-            continue;
-        };
-        let rows = rows(results);
-        assert!(
-            rows.first()
-                .is_some_and(|row| row[0].starts_with("ordinary")),
-            "docs/benchmarks.md has no ordinary result; run `cargo xtask bench {image}`"
-        );
+    let readme = read("README.md");
+    let lines = section(&readme, "Performance").unwrap().trim().lines();
+    for line in lines {
+        let (_, rest) = line.split_once("(docs/benchmarks.md#").expect(line);
+        let (image, sentence) = rest.split_once(')').expect(line);
+        let rows = rows(section(&benchmarks, image).expect(line));
         // The row of a further peer has no figure.
         let ordinary = rows
             .iter()
             .take_while(|row| row[0].starts_with("ordinary") || row[1].is_empty());
-        let mut link = format!("[{image}](docs/benchmarks.md#{image})");
-        for row in ordinary {
-            let (_, verdict) = row[4].rsplit_once(' ').unwrap();
-            expected.push([&link, row[1], row[2], row[3], verdict].map(str::to_owned));
-            link.clear();
-        }
-    }
+        let results: Vec<&str> = ordinary
+            .flat_map(|row| [row[2], row[3].rsplit(": ").next().unwrap()])
+            .collect();
 
-    let readme = read("README.md");
-    let performance = section(&readme, "Performance").unwrap();
-    assert_eq!(rows(performance), expected);
-    for line in performance.lines().filter(|line| !line.starts_with('|')) {
-        let has_figure = line.contains(|character: char| character.is_ascii_digit());
-        assert!(!has_figure, "a figure outside the table: {line}");
+        let words: Vec<&str> = sentence.split(' ').collect();
+        let figures: Vec<String> = words
+            .array_windows()
+            .filter(|[number, _]| number.parse::<f64>().is_ok())
+            .map(|[number, unit]| format!("{number} {}", unit.trim_end_matches(['.', ','])))
+            .collect();
+        assert!(figures.len() >= 2, "{line}");
+        for figure in figures {
+            assert!(
+                results.contains(&figure.as_str()),
+                "README.md has {figure} for {image}, but docs/benchmarks.md has {results:?}"
+            );
+        }
     }
 }
 

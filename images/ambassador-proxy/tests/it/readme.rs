@@ -3,7 +3,7 @@
 use std::fs;
 
 use testing::free_port;
-use testing::readme::{examples, run_in_one_shell};
+use testing::readme::{run_in_one_shell, sessions};
 
 use crate::support::{Authority, PROGRAM, run};
 
@@ -27,18 +27,18 @@ until redis-cli -p 7001 PING && redis-cli -p 7002 PING; do sleep 1; done > /dev/
 
 #[test]
 fn commands_of_the_manual_print_what_it_shows() {
-    let mut examples = examples(PROGRAM);
-    examples.retain(|example| !example.needs_container());
-    examples[0].commands.insert_str(0, PREPARE);
-    examples[0].commands.push_str(WAIT_FOR_SERVERS);
+    for mut examples in sessions(PROGRAM) {
+        examples[0].commands.insert_str(0, PREPARE);
+        examples[0].commands.push_str(WAIT_FOR_SERVERS);
 
-    let free_ports = PORTS.map(|port| (port, free_port().to_string()));
-    for example in &mut examples {
-        example.replace(&free_ports);
+        let free_ports = PORTS.map(|port| (port, free_port().to_string()));
+        for example in &mut examples {
+            example.replace(&free_ports);
+        }
+
+        let dir = tempfile::tempdir().unwrap();
+        run_in_one_shell(&examples, PROGRAM, dir.path()).unwrap();
     }
-
-    let dir = tempfile::tempdir().unwrap();
-    run_in_one_shell(&examples, PROGRAM, dir.path()).unwrap();
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::fs;
 
 use testing::free_port;
-use testing::readme::{Example, examples, examples_of_page, run_in_one_shell};
+use testing::readme::{Example, examples_of_page, run_in_one_shell, sessions};
 
 use crate::wrapped::BINARY;
 
@@ -39,9 +39,12 @@ fn run_on_free_ports(mut examples: Vec<Example>) {
 
 #[test]
 fn commands_of_the_manual_print_what_it_shows() {
-    let mut examples = examples(BINARY);
-    examples.retain(|example| !example.needs_container() && example.page != STATE_PAGE);
-    run_on_free_ports(examples);
+    for mut examples in sessions(BINARY) {
+        examples.retain(|example| example.page != STATE_PAGE);
+        if !examples.is_empty() {
+            run_on_free_ports(examples);
+        }
+    }
 }
 
 #[test]

@@ -25,7 +25,7 @@ def application(environment, respond):
 
 /// Writes the guide's settings for a server to `init.yml`.
 fn configure(dir: &Path, server: &str, from: &str, to: &str) {
-    let guide = readme::read("docs/container-init/how-to.md");
+    let guide = readme::read("docs/container-init/checks.md");
     let (_, rest) = guide.split_once(&format!("```yaml\n# {server}\n")).unwrap();
     let (settings, _) = rest.split_once("```").unwrap();
     fs::write(dir.join("init.yml"), settings.replace(from, to)).unwrap();

@@ -1,4 +1,4 @@
-//! Grows a group from one member with `--peers`, as `docs/leader-elector/members.md` describes.
+//! Grows a group from one member with `--peers`, as `docs/leader-elector/group.md` describes.
 
 use std::net::{SocketAddr, TcpStream};
 

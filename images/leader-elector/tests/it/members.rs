@@ -29,7 +29,7 @@ fn restart(group: &mut Group, number: usize) {
 
 /// Runs the manual's block with this command.
 fn run_printed(member: &Member, command: &str) -> anyhow::Result<()> {
-    let mut examples = examples_of_page("docs/leader-elector/members.md").into_iter();
+    let mut examples = examples_of_page("docs/leader-elector/group.md").into_iter();
     let mut example = examples
         .find(|it| it.commands.trim_end().ends_with(command))
         .unwrap();

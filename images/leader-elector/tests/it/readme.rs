@@ -1,49 +1,17 @@
 //! Runs the commands that the manual shows, and compares what they print.
 
-use testing::readme::{Example, examples, examples_of_page, run_in_one_shell};
-use testing::wait::until;
-use testing::{Child, child, free_address, free_ports, http};
+use testing::free_ports;
+use testing::readme::{Example, run_in_one_shell, sessions};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_leader-elector");
 
-/// Runs an example after replacing texts of its commands. The manual uses fixed ports, which other
-/// programs on this machine may use as well.
-fn run(example: &Example, replacements: &[(&str, String)]) -> anyhow::Result<()> {
-    let mut example = example.clone();
-    example.replace(replacements);
-    let directory = tempfile::tempdir().unwrap();
-    example.run(BINARY, directory.path())
-}
-
 /// The examples of each page.
 fn pages() -> Vec<Vec<Example>> {
-    examples(BINARY)
+    sessions(BINARY)
+        .concat()
         .chunk_by(|one, next| one.page == next.page)
         .map(<[Example]>::to_vec)
         .collect()
-}
-
-#[test]
-fn commands_for_one_sidecar() {
-    let [api, probe, admin] = std::array::from_fn(|_| free_address());
-    let mut arguments = vec!["--backend=single".to_owned(), "--election=jobs".to_owned()];
-    arguments.push(format!("--http={api}"));
-    arguments.push(format!("--probe-addr={probe}"));
-    arguments.push(format!("--admin-addr={admin}"));
-    let _sidecar = Child::start(child::command(BINARY, &arguments));
-    until("the sidecar responds", || http::get(api, "/readyz").is_ok());
-
-    for example in examples_of_page("docs/leader-elector/how-to.md") {
-        // This sidecar listens on loopback, so it needs no token.
-        run(
-            &example,
-            &[
-                ("localhost:4051", api.to_string()),
-                ("-H @auth", String::new()),
-            ],
-        )
-        .unwrap();
-    }
 }
 
 #[test]

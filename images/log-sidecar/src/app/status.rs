@@ -176,7 +176,7 @@ fn add_files(snapshot: &Snapshot, facts: &mut Facts) {
     if let Some((path, reason)) = snapshot.unread.first_key_value() {
         let cause = format!("cannot read {}: {reason}", path.display());
         let remedy = if reason.ends_with(NO_CONTENT) {
-            "let the application write a regular file, or exclude this one; docs/log-sidecar/stdout.md shows how to save stdout"
+            "let the application write a regular file, or exclude this one; docs/log-sidecar/files.md shows how to save stdout"
         } else {
             "make it readable for the user of this process, or exclude it"
         };

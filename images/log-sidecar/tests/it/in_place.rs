@@ -11,7 +11,7 @@ use testing::{Rng, child, seaweed};
 
 use crate::harness::{Rig, assert_same};
 
-const PAGE: &str = include_str!("../../../../docs/log-sidecar/query-engines.md");
+const PAGE: &str = include_str!("../../../../docs/log-sidecar/reading.md");
 const READER: &str = include_str!("in_place/read.py");
 
 const DAYS: [&str; 3] = ["2024-02-28", "2024-02-29", "2024-03-01"];

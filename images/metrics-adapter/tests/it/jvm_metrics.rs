@@ -10,7 +10,7 @@ use crate::support::adapter::{Adapter, command, get};
 use crate::support::jvm::{Jdk, Launch};
 
 /// The manual, whose table of metrics must be what the page has.
-const MANUAL: &str = include_str!("../../../../docs/metrics-adapter/jvm-metrics.md");
+const MANUAL: &str = include_str!("../../../../docs/metrics-adapter/reference.md");
 
 /// Starts the adapter with a configuration file, and with the variable that the sidecars set.
 fn start(dir: &Path, config: &str) -> Adapter {
@@ -61,7 +61,7 @@ fn rows(page: &[ReadFamily]) -> BTreeSet<String> {
 fn documented_rows() -> BTreeSet<String> {
     MANUAL
         .split("\n## ")
-        .find(|it| it.starts_with("Metrics\n"))
+        .find(|it| it.starts_with("JVM metrics\n"))
         .unwrap()
         .lines()
         .filter_map(|line| line.strip_prefix("| ").filter(|row| row.starts_with('`')))

@@ -5,11 +5,13 @@ use testing::{readme, wait};
 use crate::support::adapter::Adapter;
 use crate::support::jvm::{Jdk, Launch};
 
-/// The page whose commands need a running JVM.
-const JMX_RULES_PAGE: &str = "docs/metrics-adapter/jmx-rules.md";
+/// The examples that need a running JVM.
+fn jmx_examples() -> Vec<readme::Example> {
+    readme::examples_beside("metrics-adapter", "hostPort: 127.0.0.1:9010")
+}
 
 /// Commands that need Docker are left to `tests/e2e/tests/containers/images.rs`. For the other ones, this
-/// test starts the adapter that the reader starts in the first steps. Its ports are free ones, which
+/// test starts the adapter that the walkthrough starts. Its ports are free ones, which
 /// replace the documented ports in the commands.
 #[test]
 fn commands_of_the_manual_print_what_it_shows() {
@@ -20,8 +22,9 @@ fn commands_of_the_manual_print_what_it_shows() {
     let adapter = Adapter::own(&file);
     let statsd_port = adapter.listener("statsd-udp").port();
 
-    for mut example in readme::examples(program) {
-        if example.needs_container() || example.page == JMX_RULES_PAGE {
+    let with_jvm = jmx_examples();
+    for mut example in readme::sessions(program).concat() {
+        if with_jvm.contains(&example) {
             continue;
         }
         example.replace(&[
@@ -49,7 +52,7 @@ fn jmx_rules_of_the_manual_give_the_samples_that_it_shows() {
     let program = env!("CARGO_BIN_EXE_metrics-adapter");
     let dir = tempfile::tempdir().unwrap();
 
-    for mut example in readme::examples_of_page(JMX_RULES_PAGE) {
+    for mut example in jmx_examples() {
         example.replace(&[("127.0.0.1:9010", format!("127.0.0.1:{}", jvm.port()))]);
         example
             .run(program, dir.path())

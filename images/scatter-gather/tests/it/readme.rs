@@ -1,15 +1,17 @@
 //! Runs the commands that the manual shows, and compares what they print.
 
-use testing::readme::{examples, run_in_one_shell};
+use testing::readme::{run_in_one_shell, sessions};
 use testing::{free_address, free_ports};
 
 use crate::harness::PROGRAM;
 
-/// Commands that need Docker are left to `tests/e2e/tests/containers/images.rs`.
+/// `tests/e2e/tests/containers/manual.rs` follows this page.
+const IN_CONTAINERS: &str = "docs/scatter-gather/routes.md";
+
 #[test]
 fn commands_of_the_manual_print_what_it_shows() {
-    let mut examples = examples(PROGRAM);
-    examples.retain(|example| !example.needs_container());
+    let mut examples = sessions(PROGRAM).concat();
+    examples.retain(|example| example.page != IN_CONTAINERS);
 
     // The manual has fixed ports, which other programs on this machine may use as well. The URL of the
     // leaves is `800{shard}`, so their two ports may differ only in the last digit. Among eleven ports in

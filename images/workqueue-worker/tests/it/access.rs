@@ -1,4 +1,4 @@
-//! Tests the permissions of each token, and the setups of `security.md`.
+//! Tests the permissions of each token, and the setups of the manual.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -20,12 +20,13 @@ fn protected(pipeline: &str) -> (Served, Child) {
     (queue, server)
 }
 
-fn example(language: &str) -> String {
-    let page = readme::read("docs/workqueue-worker/security.md");
-    page.split("```")
-        .find_map(|block| block.strip_prefix(language))
-        .unwrap()
-        .to_owned()
+/// The manual's block that contains this text.
+fn example(text: &str) -> String {
+    let manual = readme::manual("workqueue-worker");
+    let mut blocks = manual.split("```").skip(1).step_by(2);
+    let block = blocks.find(|block| block.contains(text)).unwrap();
+    let (_language, content) = block.split_once('\n').unwrap();
+    content.to_owned()
 }
 
 #[test]
@@ -131,9 +132,10 @@ fn only_the_workers_of_one_stage_have_its_secret() {
         r#"test "$(cat "$1") $DB_PASSWORD" = "clean= hush" || exit 65"#,
     );
     let scripts = queue.dir.path("").display().to_string();
-    queue
-        .dir
-        .write("pipeline.yaml", &example("yaml").replace("/app/", &scripts));
+    queue.dir.write(
+        "pipeline.yaml",
+        &example("$DB_PASSWORD").replace("/app/", &scripts),
+    );
     let _server = queue.start("run", "state", &["--stage=clean"]);
     queue.env = vec![("DB_PASSWORD", "hush")];
     let _worker = queue.start("work", "worker", &["--stage=load"]);
@@ -157,7 +159,7 @@ fn workers_and_clients_reach_the_queue_through_nginx_with_tls() {
         ("127.0.0.1:8650", queue.at.to_string()),
         ("/etc/tls/", dir.clone()),
     ];
-    let server = readme::replace_texts(&example("nginx"), &places);
+    let server = readme::replace_texts(&example("proxy_pass"), &places);
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         .map(|it| format!("{it}_temp_path {it};"))
         .concat();

@@ -6,23 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use serde_json::{Value, json};
-use testing::readme::examples_of_page;
 use testing::server::{Request, Server, respond};
 use testing::{http, seaweed, wait};
 
-use crate::harness::{
-    CREDENTIALS, Dir, PROGRAM, Served, assert_says, call_store, program, summary,
-};
-
-#[test]
-fn commands_of_the_manual_page_print_what_it_shows() {
-    let dir = tempfile::tempdir().unwrap();
-    for example in examples_of_page("docs/workqueue-worker/inputs.md") {
-        example
-            .run(PROGRAM, dir.path())
-            .unwrap_or_else(|error| panic!("{error}"));
-    }
-}
+use crate::harness::{CREDENTIALS, Dir, Served, assert_says, call_store, program, summary};
 
 #[test]
 fn the_shown_command_of_a_row_works_in_a_shell() {

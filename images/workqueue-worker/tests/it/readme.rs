@@ -4,16 +4,14 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use testing::python::{self, REDIS_APPLICATIONS};
-use testing::readme::{Example, examples, examples_of_page, replace_texts};
+use testing::readme::{Example, examples_of_page, replace_texts, sessions};
 use testing::redis::Redis;
 use testing::{Child, child, free_address, http, wait};
 
 use crate::harness::PROGRAM;
 
-/// Has a test of its own in `inputs.rs`.
-const INPUTS_PAGE: &str = "docs/workqueue-worker/inputs.md";
-/// Has a test of its own, because it needs a Redis server.
-const REDIS_PAGE: &str = "docs/workqueue-worker/redis.md";
+/// Starts a queue on Redis, which needs a server, and so has a test of its own.
+const ON_REDIS: &str = "--store redis://";
 
 /// Free addresses that replace the ones of the manual, which other programs may use.
 struct Addresses {
@@ -59,21 +57,20 @@ impl Addresses {
     }
 }
 
-/// The pages run in one directory and in their order, because later ones use the files and the queue of
-/// `binary.md`.
 #[test]
 fn commands_of_the_manual_print_what_it_shows() {
-    // If the tests run in a container, outputs in its root file system would cause a warning.
-    let dir = tempfile::tempdir_in("/dev/shm").unwrap();
-    let mut examples = examples(PROGRAM);
-    examples.retain(|example| ![INPUTS_PAGE, REDIS_PAGE].contains(&example.page.as_str()));
-
-    let servers = follow(examples, dir.path());
-    assert!(!servers.is_empty(), "the manual starts no queue");
+    let mut servers = 0;
+    for mut examples in sessions(PROGRAM) {
+        // If the tests run in a container, outputs in its root file system would cause a warning.
+        let dir = tempfile::tempdir_in("/dev/shm").unwrap();
+        examples.retain(|example| !example.commands.contains(ON_REDIS));
+        servers += follow(examples, dir.path()).len();
+    }
+    assert!(servers > 0, "the manual starts no queue");
 }
 
 #[test]
-fn the_queue_of_the_page_on_redis_becomes_ready() {
+fn the_printed_queue_on_redis_becomes_ready() {
     let dir = tempfile::tempdir().unwrap();
     let blobs = dir.path().join("blobs");
     let pipeline = format!(
@@ -84,7 +81,8 @@ fn the_queue_of_the_page_on_redis_becomes_ready() {
     std::fs::write(dir.path().join("tokens"), "admin LONG-RANDOM-TEXT\n").unwrap();
 
     let redis = Redis::start(&[]);
-    let mut examples = examples_of_page(REDIS_PAGE);
+    let mut examples = sessions(PROGRAM).concat();
+    examples.retain(|example| example.commands.contains(ON_REDIS));
     for example in &mut examples {
         example.replace(&[("redis://redis:6379", redis.url())]);
     }
@@ -137,15 +135,11 @@ fn celery_and_its_replacement_print_what_their_page_shows() {
 }
 
 /// Runs examples one after the other, and returns the queues and workers that they have started.
-/// Commands that need Docker are left to the tests in `tests/e2e`.
 fn follow(examples: Vec<Example>, dir: &Path) -> Vec<Child> {
     let addresses = Addresses::free();
     let mut servers = Vec::new();
 
     for mut example in examples {
-        if example.needs_container() {
-            continue;
-        }
         let is_second_worker = example.commands.contains("127.0.0.1:9751");
         let is_server = keeps_running(&example);
         example.commands = addresses.replace(&example.commands);

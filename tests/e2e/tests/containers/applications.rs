@@ -112,13 +112,24 @@ fn the_first_example_of_the_readme_counts_orders() -> Result<()> {
     let example = fs::read_to_string(&file)?;
     let (_comment, services) = example.split_once('\n').context("a first line")?;
     let readme = fs::read_to_string(root().join("README.md"))?;
-    ensure!(readme.contains(services), "the README shows another file");
+    let printed = with_default_values(services);
+    ensure!(readme.contains(&printed), "the README shows another file");
 
     // The port of the README may be taken.
     let compose = Compose::of_file(&file, "first")?
         .with("PORT", "0")
         .started()?;
     e2e::first_example::orders(compose.address("metrics", 9102)?).map(drop)
+}
+
+/// Replaces each `${NAME:-DEFAULT}` by its default.
+fn with_default_values(text: &str) -> String {
+    let mut parts = text.split("${");
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    for (_name, rest) in parts.filter_map(|part| part.split_once(":-")) {
+        plain += &rest.replacen('}', "", 1);
+    }
+    plain
 }
 
 impl Project {

@@ -1,5 +1,6 @@
 //! Runs the `docker run` and Compose blocks of the manual as printed, without a clone.
 
+mod baseline;
 mod breakages;
 mod compose_guide;
 mod page;
@@ -93,7 +94,9 @@ fn django_in_compose() -> Result<()> {
 
 #[test]
 fn django_in_plain_docker() -> Result<()> {
-    check_django(&after("docs/docker.md")?)
+    let reader = Reader::new()?;
+    reader.follow_section("docs/install.md", "Plain Docker")?;
+    check_django(&reader)
 }
 
 #[test]
@@ -129,8 +132,8 @@ fn ambassador_proxy_readme() -> Result<()> {
 }
 
 #[test]
-fn ambassador_proxy_quickstart() -> Result<()> {
-    Reader::new()?.follow_quickstart_and_guides("ambassador-proxy")
+fn ambassador_proxy_guide_to_shards() -> Result<()> {
+    after("docs/ambassador-proxy/shards.md").map(drop)
 }
 
 #[test]
@@ -138,11 +141,6 @@ fn container_init_readme() -> Result<()> {
     let reader = after("images/container-init/README.md")?;
     reader.run("docker compose up -d")?;
     reader.wait_for(&get_in_app("127.0.0.1:8000/session"), "saved")
-}
-
-#[test]
-fn container_init_quickstart() -> Result<()> {
-    after("docs/container-init/quickstart.md").map(drop)
 }
 
 #[test]
@@ -156,8 +154,8 @@ print(urlopen(Request('http://elector:4040/becomeLeader', b'', headers)).read().
 }
 
 #[test]
-fn leader_elector_quickstart() -> Result<()> {
-    Reader::new()?.follow_quickstart_and_guides("leader-elector")
+fn leader_elector_guide_to_raft() -> Result<()> {
+    Reader::new()?.follow_section("docs/leader-elector/group.md", "Start a group")
 }
 
 #[test]
@@ -167,11 +165,6 @@ fn log_sidecar_readme() -> Result<()> {
         "docker compose up -d; docker compose exec -T app sh -c 'echo order > /logs/app.log'",
     )?;
     reader.wait_for(SAVED_LOGS, "order")
-}
-
-#[test]
-fn log_sidecar_quickstart() -> Result<()> {
-    Reader::new()?.follow_quickstart_and_guides("log-sidecar")
 }
 
 #[test]
@@ -197,11 +190,6 @@ fn metrics_adapter_reads_the_inputs_of_its_guide() -> Result<()> {
 }
 
 #[test]
-fn metrics_adapter_quickstart() -> Result<()> {
-    after("docs/metrics-adapter/quickstart.md").map(drop)
-}
-
-#[test]
 fn scatter_gather_readme() -> Result<()> {
     let reader = after("images/scatter-gather/README.md")?;
     reader.run("docker compose up -d")?;
@@ -212,8 +200,8 @@ fn scatter_gather_readme() -> Result<()> {
 }
 
 #[test]
-fn scatter_gather_quickstart() -> Result<()> {
-    Reader::new()?.follow_quickstart_and_guides("scatter-gather")
+fn scatter_gather_guide_to_routes() -> Result<()> {
+    Reader::new()?.follow_section("docs/scatter-gather/routes.md", "Write a route")
 }
 
 #[test]
@@ -223,9 +211,4 @@ fn workqueue_worker_readme() -> Result<()> {
         "docker compose exec -T queue /workqueue-worker check",
         "1 pack ...",
     )
-}
-
-#[test]
-fn workqueue_worker_quickstart() -> Result<()> {
-    after("docs/workqueue-worker/quickstart.md").map(drop)
 }

@@ -1,4 +1,4 @@
-//! Follows the section on leader election in docs/kubernetes.md, with a web server that knows nothing of it.
+//! Follows the section on Leases in docs/leader-elector/backends.md, with a web server that knows nothing of it.
 
 use anyhow::{Context, Result, ensure};
 use e2e::kubernetes::{self, Namespace, Pod, until};
@@ -94,14 +94,16 @@ fn a_typo_in_the_configuration_stops_the_rollout_and_old_pods_still_start() -> R
     })
 }
 
-/// The first block of docs/kubernetes.md in this language that contains this text.
+/// The first block of the pages on Kubernetes that is in this language and contains this text.
 pub(crate) fn block(language: &str, text: &str) -> Result<String> {
-    testing::readme::read("docs/kubernetes.md")
+    ["docs/kubernetes.md", "docs/leader-elector/backends.md"]
+        .map(testing::readme::read)
+        .concat()
         .split("```")
         .filter_map(|it| it.strip_prefix(language)?.strip_prefix('\n'))
         .find(|it| it.contains(text))
         .map(str::to_owned)
-        .with_context(|| format!("docs/kubernetes.md has no block with {text}"))
+        .with_context(|| format!("the manual has no block with {text}"))
 }
 
 /// Applies the manual's blocks to [`SHOP`], after replacing texts in all of them.

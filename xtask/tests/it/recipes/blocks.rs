@@ -9,7 +9,6 @@ use super::{assert_lifecycle, services_in};
 use crate::{files, images, read};
 
 const GUIDE: &str = "docs/compose.md";
-const FORMS: &str = "compose.md#the-two-forms";
 
 #[test]
 fn blocks_refer_only_to_services_volumes_and_fragments_that_exist() {
@@ -50,25 +49,19 @@ fn services_of_blocks_stop_in_order_and_recover_from_a_lost_network() {
     }
 }
 
-/// Blocks of different forms fail when a reader combines them.
+/// A pod's block fails when a reader combines it with ordinary services.
 #[test]
-fn the_paragraph_before_each_block_names_its_form() {
-    for page in pages().iter().filter(|page| *page != GUIDE) {
-        let text = read(page);
-        for block in blocks(page).iter().filter(|block| is_compose(block)) {
-            let is_pod = block.contains("\n  pod:") || block.contains("service:pod");
-            let form = if is_pod { "a pod" } else { "ordinary services" };
-
+fn the_paragraph_before_the_block_of_a_pod_says_so() {
+    for page in pages() {
+        let text = read(&page);
+        for block in blocks(&page).iter().filter(|it| it.contains("service:pod")) {
             let (before, _) = text
                 .split_once(&format!("\n\n```yaml\n{block}"))
-                .expect(page);
+                .expect(&page);
             let paragraph = before.rsplit("\n\n").next().unwrap_or_default();
-            let link = paragraph
-                .split_once(&format!("[{form}]("))
-                .and_then(|(_, rest)| rest.split_once(')'));
             assert!(
-                link.is_some_and(|(target, _)| target.ends_with(FORMS)),
-                "{page}: the paragraph before this block needs the link [{form}]({FORMS}):\n{block}"
+                paragraph.contains("[a pod]("),
+                "{page}: the paragraph before this block needs a link [a pod]:\n{block}"
             );
         }
     }

@@ -59,7 +59,7 @@ fn the_page_on_kubernetes_adds_two_sidecars_to_its_deployment() {
 
 /// The image of log-sidecar gives a new volume the mode 0777.
 #[test]
-fn logrotate_accepts_the_log_volume_with_the_configuration_of_the_page_on_compose() {
+fn logrotate_accepts_the_log_volume_with_the_configuration_of_the_manual() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path();
     // logrotate checks the directory only when it runs as root.
@@ -73,7 +73,7 @@ fn logrotate_accepts_the_log_volume_with_the_configuration_of_the_page_on_compos
     fs::set_permissions(&volume, fs::Permissions::from_mode(0o777)).expect("a mode");
     fs::write(volume.join("app.log"), "a line\n").expect("a file");
 
-    let page = read("docs/compose.md");
+    let page = read("docs/log-sidecar/files.md");
     let (_, rest) = page.split_once("```text\n/var/log/app").expect("a block");
     let (block, _) = rest.split_once("```").expect("the end of the block");
     let config = dir.join("logrotate.conf");

@@ -316,7 +316,7 @@ fn bzip2() {
     );
 }
 
-// A limit that docs/log-sidecar/guarantees.md names.
+// A limit that docs/log-sidecar/limits.md names.
 
 /// With `copytruncate`, lines are lost that the application writes between the copy and the emptying. All
 /// lines that are in files are saved.

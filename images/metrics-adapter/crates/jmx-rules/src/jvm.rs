@@ -1,5 +1,5 @@
 //! Makes the metrics `jvm_*` and `process_*` that the Java agent of `jmx_exporter` has, from the beans of the JVM and
-//! from [`JvmDetails`]. Rules and filters of the rules file do not touch them. `docs/metrics-adapter/jvm-metrics.md` lists them.
+//! from [`JvmDetails`]. Rules and filters of the rules file do not touch them. `docs/metrics-adapter/reference.md` lists them.
 
 mod details;
 mod sources;

@@ -39,7 +39,7 @@ pub(crate) struct StageKeys {
     /// Property that groups items for fair scheduling: `name`, `root`, `run` or `meta.X`.
     pub(super) key: Option<PropertyValue>,
     /// Values for the keys `meta.X` that an item may lack, such as `{lang: eng}`. Without one, such an item
-    /// [fails](inputs.md#csv-and-json-lines).
+    /// [fails](directory.md#csv-and-json-lines).
     #[serde(default)]
     pub(super) defaults: BTreeMap<String, String>,
     /// Maximum number of running items per key. With 1, they run in order (FIFO).
@@ -50,7 +50,7 @@ pub(crate) struct StageKeys {
     /// container.
     pub(super) cpu: Option<Cpus>,
     /// Memory request per item, such as `2GiB`. It limits concurrency as `cpu` does, to prevent
-    /// [OOM kills](#out-of-memory-oom).
+    /// [OOM kills](limits.md#full-disks-and-memory).
     pub(super) memory: Option<Bytes<0, { 1 << 50 }>>,
 }
 
@@ -80,7 +80,7 @@ pub(super) enum ModeName {
 pub(crate) struct RetryKeys {
     /// Failed attempts after which an item is dead-lettered.
     pub(super) max: Number<1, 1_000_000>,
-    /// Worker crashes and [OOM kills](#out-of-memory-oom) after which an item is dead-lettered.
+    /// Worker crashes and [OOM kills](limits.md#full-disks-and-memory) after which an item is dead-lettered.
     pub(super) crashes: Number<1, 1_000_000>,
     /// Backoff after the first failure; doubles with each further one.
     pub(super) base: Time,
@@ -110,12 +110,12 @@ pub(crate) struct RunKeys {
     pub(super) stdin: Option<Stdin>,
     /// With `stdout: out`, the command writes the result to standard output.
     pub(super) stdout: Option<Stdout>,
-    /// Directory or [bucket](inputs.md#results-in-a-bucket) for the results. `~/` is the home directory; other relative
+    /// Directory or [bucket](several-hosts.md#results-in-a-bucket) for the results. `~/` is the home directory; other relative
     /// paths start at the configuration file's directory. Without `publish`, the queue
     /// [stores them](#results-and-blobs).
     pub(super) publish: Option<Deferred<FilePath>>,
     /// With `true`, results overwrite any file in `publish`. With `false`, they neither overwrite nor restore one.
-    /// Without this key, a stage [overwrites only its own output](guarantees.md#your-files) of the same input.
+    /// Without this key, a stage [overwrites only its own output](limits.md#your-files) of the same input.
     pub(super) replace: Option<bool>,
     /// List of [further files](pipelines.md#depend-on-scripts-and-reference-files), directories or globs. The stage
     /// reruns when their content changes. Relative paths start at the configuration file's directory.

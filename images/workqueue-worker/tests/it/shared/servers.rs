@@ -10,7 +10,7 @@ use super::{
 };
 use crate::harness::{Served, program, summary};
 
-const MANUAL: &str = include_str!("../../../../../docs/workqueue-worker/redis.md");
+const MANUAL: &str = include_str!("../../../../../docs/workqueue-worker/several-hosts.md");
 
 /// The command of the manual that creates this user, with this password in the place of `PASSWORD`.
 fn user_of_manual(user: &str, password: &str) -> Vec<String> {

@@ -49,7 +49,7 @@ const IN_BOTH_PROJECTS: [Breakage; 6] = [
     (
         "docker compose exec -T app ln -s /dev/stdout /logs/linked.log",
         LOGS,
-        "stdout.md",
+        "files.md",
     ),
     (
         "sed -i 's|saved:/var|/var|' compose.yml; docker compose rm -sf logs; docker compose up -d --no-deps logs",

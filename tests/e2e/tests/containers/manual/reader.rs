@@ -139,23 +139,19 @@ impl Reader {
     pub(super) fn follow(&self, page: &str) -> Result<()> {
         let steps = steps(&self.read(page)?);
         ensure!(!steps.is_empty(), "{page} has no steps");
-        steps
-            .iter()
-            .try_for_each(|step| self.take(step))
-            .context(page.to_owned())
+        self.take_all(&steps).context(page.to_owned())
     }
 
     /// Takes the steps below one heading of a page.
     pub(super) fn follow_section(&self, page: &str, heading: &str) -> Result<()> {
-        let steps = self.steps_of_section(page, heading)?;
-        steps.iter().try_for_each(|step| self.take(step))
+        self.take_all(&self.steps_of_section(page, heading)?)
     }
 
     /// Saves the files below one heading of a page, and runs none of its commands.
     pub(super) fn save_files_of_section(&self, page: &str, heading: &str) -> Result<()> {
         let mut steps = self.steps_of_section(page, heading)?;
         steps.retain(|step| matches!(step, Step::Save { .. }));
-        steps.iter().try_for_each(|step| self.take(step))
+        self.take_all(&steps)
     }
 
     fn steps_of_section(&self, page: &str, heading: &str) -> Result<Vec<Step>> {
@@ -184,21 +180,15 @@ impl Reader {
         .map(drop)
     }
 
-    /// Follows an image's quickstart, with its how-to guides before the cleanup.
-    pub(super) fn follow_quickstart_and_guides(&self, image: &str) -> Result<()> {
-        let mut all = steps(&self.read(&format!("docs/{image}/quickstart.md"))?);
-        let cleanup = all.pop();
-        all.extend(steps(&self.read(&format!("docs/{image}/how-to.md"))?));
-        all.iter()
-            .chain(&cleanup)
-            .try_for_each(|step| self.take(step))
+    pub(super) fn take_all(&self, steps: &[Step]) -> Result<()> {
+        steps.iter().try_for_each(|step| self.take(step))
     }
 
     /// Saves the files of a page, and runs none of its commands.
     pub(super) fn save_files_of(&self, page: &str) -> Result<()> {
         let mut steps = steps(&self.read(page)?);
         steps.retain(|step| matches!(step, Step::Save { .. }));
-        steps.iter().try_for_each(|step| self.take(step))
+        self.take_all(&steps)
     }
 
     /// Writes the configuration and the Compose file of an image's README, and starts nothing.
@@ -208,21 +198,21 @@ impl Reader {
         self.save_files_of(&page)
     }
 
-    /// Runs the first Docker example of a page only for the files that it writes.
+    /// Runs the first example of a page that starts a service, only for the files that it writes.
     pub(super) fn run_without_docker(&self, page: &str) -> Result<()> {
-        let commands = self.commands_with(page, "docker")?;
+        let commands = self.commands_with(page, "docker run -d")?;
         self.run(&format!("docker() {{ :; }}\n{commands}"))
             .map(drop)
     }
 
     /// The first block of commands that has `text`.
     pub(super) fn commands_with(&self, page: &str, text: &str) -> Result<String> {
-        let found = steps(&self.read(page)?)
-            .into_iter()
-            .find_map(|step| match step {
-                Step::Run { commands, .. } if commands.contains(text) => Some(commands),
-                _ => None,
-            });
+        let page_text = self.read(page)?;
+        let mut blocks = page_text
+            .split("```")
+            .filter_map(|block| block.strip_prefix("sh\n"));
+        let found = blocks.find(|commands| commands.contains(text));
+        let found = found.map(|commands| commands.trim_end().to_owned());
         found.with_context(|| format!("{page} has no command with `{text}`"))
     }
 

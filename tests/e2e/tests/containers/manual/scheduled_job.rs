@@ -6,7 +6,6 @@ use testing::free_port;
 use super::{Reader, SAVED_LOGS};
 
 const PAGE: &str = "docs/leader-elector/schedule.md";
-const BACKUP_PAGE: &str = "docs/leader-elector/backup.md";
 const UNHEALTHY: &str = "docker compose ps job | grep -c unhealthy";
 const HOSTS: [&str; 3] = ["a", "b", "c"];
 /// Prints the due time of each run of all containers, once per container that has started it.
@@ -27,7 +26,7 @@ fn wait_for_more_runs(reader: &Reader) -> Result<()> {
 #[test]
 fn on_one_host_a_failed_run_shows_in_the_health_check() -> Result<()> {
     let reader = Reader::new()?;
-    reader.follow(PAGE)?;
+    reader.follow_section(PAGE, "On one host")?;
     reader.run("sed -i 's|0 3 \\* \\* \\*|*/2 * * * * *|' compose.yml")?;
     reader.save(
         "compose.override.yml",
@@ -71,7 +70,7 @@ fn a_lock_that_only_one_container_sees_is_refused() -> Result<()> {
 #[test]
 fn a_failed_backup_keeps_the_last_dump_and_only_messages_are_archived() -> Result<()> {
     let reader = Reader::new()?;
-    reader.follow(BACKUP_PAGE)?;
+    reader.follow_section(PAGE, "Make a nightly backup")?;
     reader.run("docker compose exec -T redis redis-cli set cart secret-cart")?;
     reader.run("sed -i 's|0 3 \\* \\* \\*|*/10 * * * * *|' compose.yml; docker compose up -d")?;
     let dump = "docker compose exec -T backup sh -c 'zcat /dumps/*.gz' | grep -ac secret-cart";
@@ -89,7 +88,7 @@ fn a_failed_backup_keeps_the_last_dump_and_only_messages_are_archived() -> Resul
 #[test]
 fn on_several_hosts_the_job_survives_the_loss_of_one_and_a_reboot_of_all() -> Result<()> {
     let reader = Reader::new()?;
-    reader.save_files_of(PAGE)?;
+    reader.save_files_of_section(PAGE, "On several hosts")?;
     reader.run(&reader.commands_with(PAGE, "urandom")?)?;
     reader.run(
         "sed -i 's|0 3 \\* \\* \\*|*/2 * * * * *|; s/--ttl=30s/--ttl=10s/' hosts/compose.yml",

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::PROXY_FILE;
 use super::deployment::{Deployment, cell};
@@ -163,9 +163,12 @@ fn replace_memcached() -> Result<()> {
         "reads keep the healthy shard's values, with `trouble`",
         |it| {
             prepare_with_file(it)?;
-            it.reader
-                .run_without_docker("docs/ambassador-proxy/how-to.md")?;
-            it.run(&format!("sed 's/127.0.0.1/0.0.0.0/; s/cache-\\(.\\).cache/redis-\\1/' proxy/cache.yml > {POOLS}"))?;
+            let page = it.reader.read("docs/ambassador-proxy/memcached.md")?;
+            let pool = page.split("```").find_map(|it| it.strip_prefix("yaml\n"));
+            it.reader.save(POOLS, pool.context("a pool for a cache")?)?;
+            it.run(&format!(
+                "sed -i 's/127.0.0.1/0.0.0.0/; s/- cache-/- redis-/; /cache-2/d' {POOLS}"
+            ))?;
             let image = main_container("MEMCACHED_IMAGE", "memcached:1.6");
             for server in SERVERS {
                 it.configure(server, &format!("image: '{image}', command: memcached"))?;

@@ -1,6 +1,6 @@
 //! The README's queue and workers, which run gzip for `submit --wait`. The reference is `zcat` of each result.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use super::deployment::{Deployment, cell};
 use super::retry::eventually;
@@ -364,10 +364,9 @@ fn restore() -> Result<()> {
     cell(
         "a backup that is tried beside production finishes its items, and so does production",
         |it| {
-            let guide = it.reader.read("docs/workqueue-worker/how-to.md")?;
-            let steps = |text: &'static str| {
-                let mut blocks = guide.split("```").filter_map(|it| it.strip_prefix("sh\n"));
-                blocks.find(|block| block.contains(text)).context(text)
+            let steps = |text| {
+                it.reader
+                    .commands_with("docs/workqueue-worker/backup.md", text)
             };
             prepare(it)?;
             start(it)?;
@@ -378,7 +377,7 @@ fn restore() -> Result<()> {
                 &format!("pack: ... ready={BATCH_FILES} ..."),
             )?;
 
-            it.run(steps("ctl state save")?)?;
+            it.run(&steps("ctl state save")?)?;
             it.run(&format!(
                 "{}\n{}\ndocker compose up -d",
                 steps("demo-copy")?,

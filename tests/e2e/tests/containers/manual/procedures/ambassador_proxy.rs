@@ -1,4 +1,4 @@
-//! Replaces and removes shards of the quickstart's pool.
+//! Replaces and removes shards of the guide's pool.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -10,15 +10,14 @@ use testing::{Child, wait};
 use crate::images::main_container;
 use crate::manual::Reader;
 
-const QUICKSTART: &str = "docs/ambassador-proxy/quickstart.md";
-const GUIDE: &str = "docs/ambassador-proxy/how-to.md";
+const GUIDE: &str = "docs/ambassador-proxy/shards.md";
 const CTL: &str = "docker exec demo-proxy /ambassador-proxy ctl";
-/// The quickstart's pool has these keys on different servers.
+/// The guide's pool has these keys on different servers.
 const COUNTERS: [&str; 3] = ["apple", "banana", "cherry"];
 const KEY_COUNT: usize = 200;
 const RESTART_ALL: &str = "docker restart $(docker ps -aq --filter name=demo)";
 
-/// The quickstart's containers.
+/// The guide's containers.
 struct Pool {
     reader: Reader,
     /// The password of the servers. Empty if they have none.
@@ -26,12 +25,12 @@ struct Pool {
 }
 
 impl Pool {
-    /// Starts the quickstart after replacing texts in its commands.
+    /// Starts the guide after replacing texts in its commands.
     fn start(password: &'static str, edits: &[(&str, &str)]) -> Result<Self> {
         let reader = Reader::new()?;
-        let mut commands = reader.commands_with(QUICKSTART, "mkdir proxy")?;
+        let mut commands = reader.commands_with(GUIDE, "mkdir proxy")?;
         for (old, new) in edits {
-            ensure!(commands.contains(old), "the quickstart lacks {old}");
+            ensure!(commands.contains(old), "the guide lacks {old}");
             commands = commands.replace(old, new);
         }
         reader.run(&commands)?;
@@ -191,7 +190,7 @@ fn removing_its_line_undoes_an_added_redis_shard() -> Result<()> {
     Ok(())
 }
 
-/// The steps of docs/ambassador-proxy/memcached.md. A restart of memcached would empty it, so only the proxy restarts.
+/// The steps of "Remove a memcached shard". A restart of memcached would empty it, so only the proxy restarts.
 #[test]
 fn removing_a_memcached_shard_revives_no_value() -> Result<()> {
     let image = main_container("MEMCACHED_IMAGE", "memcached:1.6");

@@ -6,6 +6,7 @@ use crate::images::main_container;
 use crate::manual::Reader;
 
 const PAGE: &str = "docs/workqueue-worker/several-hosts.md";
+const BACKUP_PAGE: &str = "docs/workqueue-worker/backup.md";
 /// The store shows its buckets as directories on this port.
 const BUCKET: &str = "localhost:8080/buckets/my-bucket";
 const REPORT: &str = "./a.txt:3 different words\n./b.txt:1 different words\n";
@@ -32,9 +33,12 @@ fn project() -> Result<Reader> {
     Ok(reader)
 }
 
-/// Runs the first block that has `text`.
+/// Runs the first block of the two pages that has `text`.
 fn run_block(reader: &Reader, text: &str) -> Result<String> {
-    reader.run(&reader.commands_with(PAGE, text)?)
+    let commands = reader
+        .commands_with(PAGE, text)
+        .or_else(|_| reader.commands_with(BACKUP_PAGE, text))?;
+    reader.run(&commands)
 }
 
 /// Adds a text that is large enough for a blob. Returns its line of the report.
@@ -82,7 +86,7 @@ fn a_restore_gives_the_whole_report_even_without_the_blobs() -> Result<()> {
     let lose_files = format!(
         "for name in queue results; do curl -sf -X DELETE \"{BUCKET}/$name?recursive=true\"; done"
     );
-    let restore = reader.commands_with(PAGE, "redis-check-rdb")?;
+    let restore = reader.commands_with(BACKUP_PAGE, "redis-check-rdb")?;
 
     // Without `--from`, the error's remedy leads to the same report.
     reader.run(&lose_files)?;
