@@ -87,7 +87,7 @@ enum Kind {
     Number,
 }
 
-impl<'l> Walk<'l> {
+impl Walk<'_> {
     /// Whether the preset `token` is configured and the line may contain the name of a secret.
     fn has_token(&self) -> bool {
         (self.suspicion.token || self.suspicion.has_escapes) && self.redaction.has_token()
@@ -127,19 +127,14 @@ impl<'l> Walk<'l> {
         }
     }
 
-    /// Searches the name of a member, because objects may have addresses or cards as names. Returns the decoded
-    /// name.
-    fn name(&mut self, range: Range<usize>) -> Cow<'l, [u8]> {
+    /// Searches the name of a member, because objects may have addresses or cards as names.
+    fn name(&mut self, range: Range<usize>) {
         self.note(range.clone(), Kind::Name);
-        let mut found = self.edits_of_string(range.clone());
-        // Custom patterns see the name together with its value.
-        found.retain(|edit| self.redaction.rules[edit.rule].is_preset);
-        self.edits.append(&mut found);
-
-        let name = &self.line[range];
-        match memchr(b'\\', name) {
-            Some(_) => Cow::Owned(unescaped(name).0),
-            None => Cow::Borrowed(name),
+        if self.may_have_secret(range.clone()) {
+            let mut found = self.edits_of_string(range);
+            // Custom patterns see the name together with its value.
+            found.retain(|edit| self.redaction.rules[edit.rule].is_preset);
+            self.edits.append(&mut found);
         }
     }
 
@@ -150,7 +145,7 @@ impl<'l> Walk<'l> {
         self.value(meaning, name_at);
 
         let value = &self.line[start..self.at];
-        if self.has_token() && baseline::is_secret_member(name, value) {
+        if baseline::is_secret_member(name, value) {
             self.edits.truncate(earlier_edits);
             match text_of(value) {
                 Some(_) => self.replace_secret(name_at, start + 1..self.at - 1, b"[token]"),
@@ -172,10 +167,19 @@ impl<'l> Walk<'l> {
             }
             let name_at = self.at;
             self.at = self.string_end(name_at);
-            let name = &*self.name(name_at + 1..self.at - 1);
-            let meaning = if !self.has_token() {
-                Meaning::Harmless
-            } else if self.describes_fields {
+            let name = name_at + 1..self.at - 1;
+            self.name(name.clone());
+            // Skip the colon and the white space around it.
+            self.peek();
+            self.at += 1;
+            self.peek();
+            if !self.has_token() {
+                self.value(Meaning::Harmless, name_at);
+                continue;
+            }
+
+            let name = &*decoded(&self.line[name]);
+            let meaning = if self.describes_fields {
                 names::meaning(name).min(Meaning::SecretIfRandom)
             } else {
                 names::meaning(name)
@@ -183,10 +187,6 @@ impl<'l> Walk<'l> {
 
             let outer_describes_fields = self.describes_fields;
             self.describes_fields |= names::describes_fields(name);
-            // Skip the colon and the white space around it.
-            self.peek();
-            self.at += 1;
-            self.peek();
             let value_at = self.at;
             self.member_value(name, meaning, name_at);
             self.describes_fields = outer_describes_fields;
@@ -215,7 +215,7 @@ impl<'l> Walk<'l> {
         }
 
         self.at += 1;
-        if let Some(value) = value.filter(|_| name_meaning == Meaning::Secret && self.has_token()) {
+        if let Some(value) = value.filter(|_| name_meaning == Meaning::Secret) {
             self.replace_text(start, value);
         }
     }
@@ -297,16 +297,19 @@ impl<'l> Walk<'l> {
             return self.replace_secret(name_at, start..end, b"[token]");
         }
 
-        let mut found = self.edits_of_string(start..end);
-        self.edits.append(&mut found);
+        if self.may_have_secret(start..end) {
+            let mut found = self.edits_of_string(start..end);
+            self.edits.append(&mut found);
+        }
+    }
+
+    fn may_have_secret(&self, string: Range<usize>) -> bool {
+        !self.suspicion.of_part(&self.line[string]).is_none() || self.redaction.has_custom_rules()
     }
 
     /// Returns the replacements within the content of a string.
     fn edits_of_string(&self, range: Range<usize>) -> Vec<Edit> {
         let string = &self.line[range.clone()];
-        if self.suspicion.of_part(string).is_none() && !self.redaction.has_custom_rules() {
-            return Vec::new();
-        }
         let search = |text: &[u8]| {
             self.redaction
                 .edits_of_text(text, self.suspicion, self.depth + 1)
@@ -335,10 +338,14 @@ impl<'l> Walk<'l> {
         let range = self.at..(self.at + length).min(self.line.len());
         self.at += length;
         self.note(range.clone(), Kind::Number);
-        let mut found = Vec::new();
         let number = &self.line[range.clone()];
-        self.redaction
-            .presets(number, self.suspicion.of_part(number), &mut found);
+        let suspicion = self.suspicion.of_part(number);
+        if suspicion.is_none() {
+            return;
+        }
+
+        let mut found = Vec::new();
+        self.redaction.presets(number, suspicion, &mut found);
 
         if let Some(first) = found.into_iter().next() {
             let text = [b"\"", &first.text[..], b"\""].concat();
@@ -415,6 +422,14 @@ impl<'l> Walk<'l> {
             let edit = Edit::new(value.range.start, value.range.clone(), text.into(), rule);
             self.edits.push(edit);
         }
+    }
+}
+
+/// The content of a string without its escapes.
+fn decoded(string: &[u8]) -> Cow<'_, [u8]> {
+    match memchr(b'\\', string) {
+        Some(_) => Cow::Owned(unescaped(string).0),
+        None => Cow::Borrowed(string),
     }
 }
 

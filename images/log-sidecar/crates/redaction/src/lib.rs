@@ -384,7 +384,10 @@ impl Rule {
     /// Adds a replacement for each match in `text`. `rule_index` is the index of this rule among all rules.
     fn find(&self, rule_index: usize, text: &[u8], edits: &mut Vec<Edit>) {
         let mut parts = Vec::new();
-        self.find_by_pattern(text, &mut parts);
+        // The pattern of `address` is that of IPv6, which is slow to search.
+        if !self.is_preset || self.name != ADDRESS || memchr(b':', text).is_some() {
+            self.find_by_pattern(text, &mut parts);
+        }
         if self.is_preset {
             baseline::find(&self.name, text, &mut parts);
             self.find_beside_underscores(text, &mut parts);
@@ -414,7 +417,7 @@ impl Rule {
 
     /// The replacement of a range by the name of this rule.
     fn edit(&self, rule_index: usize, range: Range<usize>) -> Edit {
-        let text = format!("[{}]", self.name).into_bytes();
+        let text = [b"[", self.name.as_bytes(), b"]"].concat();
         Edit::new(range.start, range, text, rule_index)
     }
 }

@@ -292,12 +292,15 @@ impl Entry {
 
     /// `2026-01-31T12:00:00.123456789Z stdout F text`
     fn of_cri(line: &[u8]) -> Option<Self> {
+        if !line.first()?.is_ascii_digit() || *line.get(10)? != b'T' {
+            return None;
+        }
         let mut words = line.splitn(4, |byte| *byte == b' ');
         let time = words.next()?;
         let stream = words.next()?;
         let tags = words.next()?;
         let text = words.next().unwrap_or_default();
-        let is_time = time.len() >= 20 && time[0].is_ascii_digit() && time[10] == b'T';
+        let is_time = time.len() >= 20;
         let source = match stream {
             b"stdout" => Source::Stdout,
             b"stderr" => Source::Stderr,

@@ -32,14 +32,9 @@ pub(crate) struct Suspects {
     escapes: Vec<usize>,
 }
 
-/// The characters of a text. Most parts of a line are so short that one pass is faster than a search for each.
-#[derive(Default)]
-struct Signs {
-    present: u64,
-    digits: usize,
-    dots: usize,
-    colons: usize,
-}
+/// The kinds of characters in a text. Most parts of a line are so short that one pass is faster than a search for each.
+#[derive(Clone, Copy)]
+struct Signs(u8);
 
 /// Substrings of the names of secrets, and prefixes of tokens whose letter case does not matter.
 const NAME_KEYWORDS: [&[&str]; 2] = [
@@ -190,26 +185,26 @@ impl Suspicion {
     /// Narrows the suspicion of a line to one part of it, such as a JSON string.
     pub(crate) fn of_part(self, text: &[u8]) -> Self {
         let signs = Signs::of(text);
+        let count = |is_counted: fn(&u8) -> bool| text.iter().copied().filter(is_counted).count();
+        let is_encoded = signs.has(Signs::ESCAPE);
+
         // A secret needs either a separator after its name, or at least 12 bytes to be recognised by its
         // format.
-        let may_have_name = signs.has(b'=') || signs.colons > 0 || signs.has(b' ');
-        let is_long = text.len() >= 12;
-        let may_have_ipv6 = signs.colons >= 7
-            || signs.colons >= 2 && text.array_windows().any(|pair| pair == b"::");
-        let is_encoded = signs.has(b'%') || signs.has(b'&') || signs.has(b'\\');
+        let may_have_token =
+            text.len() >= 12 || signs.has(Signs::SEPARATOR | Signs::AT | Signs::DOT | Signs::COLON);
+        let may_have_ipv4 = || signs.has(Signs::DOT) && count(|byte| *byte == b'.') >= 3;
+        let may_have_ipv6 = || {
+            signs.has(Signs::COLON)
+                && (count(|byte| *byte == b':') >= 7
+                    || text.array_windows().any(|pair| pair == b"::"))
+        };
         Self {
-            token: self.token
-                && (is_encoded
-                    || may_have_name
-                    || is_long
-                    || signs.has(b'@')
-                    || signs.has(b'<')
-                    || signs.dots > 0),
-            email: self.email && (is_encoded || signs.has(b'@')),
-            address: self.address && (is_encoded || signs.dots >= 3 || may_have_ipv6),
+            token: self.token && (is_encoded || may_have_token),
+            email: self.email && (is_encoded || signs.has(Signs::AT)),
+            address: self.address && (is_encoded || may_have_ipv4() || may_have_ipv6()),
             card: self.card
                 && text.len() >= cards::DIGITS_MIN
-                && (is_encoded || signs.digits >= cards::DIGITS_MIN),
+                && (is_encoded || count(u8::is_ascii_digit) >= cards::DIGITS_MIN),
             has_escapes: self.has_escapes,
         }
     }
@@ -222,24 +217,34 @@ impl Suspicion {
 // === impl Signs ===
 
 impl Signs {
-    fn of(text: &[u8]) -> Self {
-        let mut signs = Self::default();
-        for byte in text {
-            signs.present |= Self::bit(*byte);
-            signs.digits += usize::from(byte.is_ascii_digit());
-            signs.dots += usize::from(*byte == b'.');
-            signs.colons += usize::from(*byte == b':');
-        }
+    const ESCAPE: u8 = 1;
+    const SEPARATOR: u8 = 2;
+    const AT: u8 = 4;
+    const DOT: u8 = 8;
+    const COLON: u8 = 16;
+
+    const OF_BYTE: [u8; 256] = {
+        let mut signs = [0; 256];
+        signs[b'%' as usize] = Self::ESCAPE;
+        signs[b'&' as usize] = Self::ESCAPE;
+        signs[b'\\' as usize] = Self::ESCAPE;
+        signs[b'=' as usize] = Self::SEPARATOR;
+        signs[b' ' as usize] = Self::SEPARATOR;
+        signs[b'<' as usize] = Self::SEPARATOR;
+        signs[b'@' as usize] = Self::AT;
+        signs[b'.' as usize] = Self::DOT;
+        signs[b':' as usize] = Self::COLON;
         signs
+    };
+
+    fn of(text: &[u8]) -> Self {
+        let signs = text.iter().map(|byte| Self::OF_BYTE[usize::from(*byte)]);
+        Self(signs.fold(0, |all, sign| all | sign))
     }
 
-    /// Whether the text has this byte, which must be from the space to the underscore.
-    fn has(&self, sign: u8) -> bool {
-        self.present & Self::bit(sign) != 0
-    }
-
-    fn bit(byte: u8) -> u64 {
-        1_u64.unbounded_shl(byte.wrapping_sub(b' ').into())
+    /// Whether the text has any of these signs.
+    fn has(self, signs: u8) -> bool {
+        self.0 & signs != 0
     }
 }
 
@@ -289,21 +294,38 @@ impl Suspects {
 
     /// Looks for as many digits as a card has, alone or in groups.
     pub(crate) fn add_cards(&mut self, text: &[u8]) {
+        // A space in a URL is `+` or `%20`.
+        let is_of_number = |byte: &&u8| byte.is_ascii_digit() || b" -+%".contains(byte);
+
+        // Each run that is long enough has one of these offsets, so most bytes are never read.
+        let mut at = cards::DIGITS_MIN - 1;
+        while at < text.len() {
+            let end = at + text[at..].iter().take_while(is_of_number).count();
+            if end > at {
+                let start = at - text[..at].iter().rev().take_while(is_of_number).count();
+                self.add_cards_of_run(&text[start..end], start);
+            }
+            at = end + cards::DIGITS_MIN;
+        }
+    }
+
+    /// `run` has only digits and separators, and begins at the offset `start`.
+    fn add_cards_of_run(&mut self, run: &[u8], start: usize) {
+        if run.len() < cards::DIGITS_MIN {
+            return;
+        }
         let mut digit_count = 0;
         let mut after_digit = false;
-        for (at, byte) in text.iter().enumerate() {
+        for (at, byte) in (start..).zip(run) {
             if byte.is_ascii_digit() {
                 digit_count += 1;
-                after_digit = true;
                 if digit_count == cards::DIGITS_MIN {
                     self.cards.push(at);
                 }
-            } else {
-                // A space in a URL is `+` or `%20`.
-                let is_separator = after_digit && b" -+%".contains(byte);
-                digit_count = if is_separator { digit_count } else { 0 };
-                after_digit = false;
+            } else if !after_digit {
+                digit_count = 0;
             }
+            after_digit = byte.is_ascii_digit();
         }
     }
 
