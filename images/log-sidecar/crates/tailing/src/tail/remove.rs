@@ -1,4 +1,6 @@
 //! Deletes rotated logs whose content is in the store, in the steps that `retention` returns.
+//!
+//! The store is checked only for the last generation of a file, and only for its seal if the credentials cannot list.
 
 use std::sync::Arc;
 
