@@ -175,15 +175,18 @@ impl Job for MakeJob {
         let Session { broker, blobs, .. } = &self.session;
         let code = self.queued.end(self.retention).await?;
 
-        let needed = Needed {
-            keys: broker.ask(ask::Blobs).await?,
-            prefixes: Vec::new(),
-            since: SystemTime::now(),
-        };
-        if let Err(error) = blobs.sweep(&needed).await {
-            explain(&format!(
-                "removing unused intermediate results failed: {error:#}"
-            ));
+        // Listing the needed blobs reads every item.
+        if blobs.may_have_objects().await {
+            let needed = Needed {
+                keys: broker.ask(ask::Blobs).await?,
+                prefixes: Vec::new(),
+                since: SystemTime::now(),
+            };
+            if let Err(error) = blobs.sweep(&needed).await {
+                explain(&format!(
+                    "removing unused intermediate results failed: {error:#}"
+                ));
+            }
         }
         let delivery = async {
             while broker

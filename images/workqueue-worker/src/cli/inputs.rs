@@ -14,6 +14,7 @@ use queue::{ItemId, Meta};
 use crate::inputs::fingerprint::FileContent;
 use crate::inputs::rows::Row;
 use crate::inputs::walk::{FileFilter, FileStatus, FoundFile, SkipReason, Skipped, walk_apart};
+use crate::rerun::protected::ResolvedDirs;
 use crate::storage::bucket::Bucket;
 
 /// Prefix of the blob keys that stand for the inputs of `make`.
@@ -83,12 +84,12 @@ pub(super) fn read_inputs<'a>(
         } else {
             let name = path.file_name().map_or(path.as_path(), Path::new);
             let status = FileStatus::from(&metadata);
+            let source = fs::canonicalize(path).with_context(cannot_read)?;
             let input = if metadata.is_file() {
-                Input::read(path, name, status)
+                Input::read(path, &source, name, status).with_context(cannot_read)?
             } else {
-                Input::new(path, name, status, None)
+                Input::new(path, &source, name, status, None)
             };
-            let input = input.with_context(cannot_read)?;
             inputs.files.push(input);
         }
     }
@@ -98,23 +99,25 @@ pub(super) fn read_inputs<'a>(
 // === impl Input ===
 
 impl Input {
-    /// Describes a regular file.
-    pub(super) fn read(path: &Path, name: &Path, status: FileStatus) -> io::Result<Self> {
+    /// Describes a regular file. `source` is its path without links.
+    fn read(path: &Path, source: &Path, name: &Path, status: FileStatus) -> io::Result<Self> {
         // Find out now whether the file can be read, before others are sent.
         File::open(path)?;
-        Self::new(path, name, status, Some(FileContent::unread(status.stamp)))
+        let content = FileContent::unread(status.stamp);
+        Ok(Self::new(path, source, name, status, Some(content)))
     }
 
     fn new(
         path: &Path,
+        source: &Path,
         name: &Path,
         status: FileStatus,
         content: Option<FileContent>,
-    ) -> io::Result<Self> {
+    ) -> Self {
         let name = encoded_path(name);
-        let source = fs::canonicalize(path)?.display().to_string();
+        let source = source.display().to_string();
         let version = format!("{source} {}", status.version());
-        Ok(Self {
+        Self {
             origin: Origin::File(path.into(), content),
             meta: Meta::new(),
             id: input_id(&name, &version),
@@ -122,7 +125,7 @@ impl Input {
             size: status.size,
             source: hash(&source),
             identity: 0,
-        })
+        }
     }
 
     /// `None` for objects and rows.
@@ -176,8 +179,14 @@ impl Input {
 impl Inputs {
     pub(super) fn add(&mut self, files: Vec<FoundFile>) {
         self.files.reserve(files.len());
+        let mut dirs = ResolvedDirs::default();
         for file in files {
-            match Input::read(&file.path, &file.name, file.status) {
+            let source = if file.is_link {
+                fs::canonicalize(&file.path)
+            } else {
+                dirs.resolve(&file.path)
+            };
+            match source.and_then(|it| Input::read(&file.path, &it, &file.name, file.status)) {
                 Ok(input) => self.files.push(input),
                 Err(error) => self.skipped.push(Skipped {
                     path: file.path,

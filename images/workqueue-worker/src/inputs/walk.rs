@@ -42,6 +42,7 @@ pub(crate) struct FoundFile {
     pub(crate) name: PathBuf,
     /// Describes the file itself, also if the entry is a link.
     pub(crate) status: FileStatus,
+    pub(crate) is_link: bool,
 }
 
 /// The metadata that distinguishes the versions of a file. A call keeps it for each input, so it is small.
@@ -227,10 +228,15 @@ impl Walker<'_> {
             return Ok(());
         }
 
-        let metadata = fs::metadata(&path)?;
+        let is_link = entry.file_type()?.is_symlink();
+        // The entry's own status needs no lookup of the whole path.
+        let metadata = if is_link {
+            fs::metadata(&path)?
+        } else {
+            entry.metadata()?
+        };
         let is_included = dir.is_included || self.filter.includes(&name);
         if metadata.is_dir() {
-            let is_link = entry.file_type()?.is_symlink();
             let inner = Dir {
                 path,
                 name,
@@ -255,6 +261,7 @@ impl Walker<'_> {
                 path,
                 name,
                 status: FileStatus::from(&metadata),
+                is_link,
             });
         } else {
             self.skip(path, SkipReason::NotAFile);

@@ -1,10 +1,11 @@
 //! Recognises the inputs of a call by whatever path they are reached, so that they are neither overwritten nor deleted.
 
-use std::collections::HashSet;
-use std::fs;
+use std::collections::{HashMap, HashSet};
+use std::ffi::OsString;
 use std::hash::BuildHasher;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// Linux follows no more symlinks than this.
 const LINKS_MAX: usize = 40;
@@ -49,6 +50,21 @@ impl Protected {
         let in_any_case =
             hasher.hash_one((parent, name.to_string_lossy().to_lowercase(), file.ino()));
         Some(([exact, in_any_case], file.is_symlink()))
+    }
+}
+
+/// Resolves each directory of many files only once.
+#[derive(Default)]
+pub(crate) struct ResolvedDirs(HashMap<OsString, PathBuf>);
+
+impl ResolvedDirs {
+    /// The absolute path of a file, without links among its directories.
+    pub(crate) fn resolve(&mut self, path: &Path) -> io::Result<PathBuf> {
+        let dir = parent_of(path).as_os_str();
+        if !self.0.contains_key(dir) {
+            self.0.insert(dir.to_owned(), fs::canonicalize(dir)?);
+        }
+        Ok(self.0[dir].join(path.file_name().unwrap_or_default()))
     }
 }
 

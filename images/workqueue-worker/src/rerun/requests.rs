@@ -36,14 +36,17 @@ pub(crate) async fn for_each(
     mut choice: Choice,
     mut visit: impl FnMut(Item) -> Result<()>,
 ) -> Result<()> {
-    loop {
-        let page = queue.request(ask::List(choice.clone())).await?;
-        page.items.into_iter().try_for_each(&mut visit)?;
+    let mut page = queue.request(ask::List(choice.clone())).await?;
+    while page.next.is_some() {
         choice.after = page.next;
-        if choice.after.is_none() {
-            return Ok(());
-        }
+        // The queue's thread prepares the next page while this one is visited.
+        let next = queue.request(ask::List(choice.clone()));
+        let visits = async { page.items.into_iter().try_for_each(&mut visit) };
+        let (next, visited) = tokio::join!(biased; next, visits);
+        visited?;
+        page = next?;
     }
+    page.items.into_iter().try_for_each(visit)
 }
 
 /// The ids of the chosen items for which `is_selected` holds.

@@ -4,7 +4,7 @@
 //! version of `february/export.csv` from `january/export.csv`, nor whether an input still exists.
 
 use std::collections::{HashMap, HashSet};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use queue::{ItemId, PublishedFile, Variant};
 
 use crate::cli::inputs::{Input, Origin};
 use crate::rerun::obsolete::Obsolete;
-use crate::rerun::protected::parent_of;
+use crate::rerun::protected::ResolvedDirs;
 use crate::rerun::requests::Queue;
 use crate::side_files;
 
@@ -69,19 +69,11 @@ impl Ledger {
     }
 
     fn entries_of(&self, files: &[Input]) -> impl Iterator<Item = Entry> {
-        // Neighbouring inputs share their directory, which is resolved only once.
-        let mut last_parent = None;
-        let mut resolved = PathBuf::new();
+        let mut dirs = ResolvedDirs::default();
         files.iter().map(move |input| {
             let path = match &input.origin {
                 Origin::File(path, _) => {
-                    let parent = parent_of(path);
-                    if last_parent.replace(parent.as_os_str()) != Some(parent.as_os_str()) {
-                        resolved = self.in_project(
-                            &fs::canonicalize(parent).unwrap_or_else(|_| parent.to_owned()),
-                        );
-                    }
-                    resolved.join(path.file_name().unwrap_or_default())
+                    self.in_project(&dirs.resolve(path).unwrap_or_else(|_| path.to_path_buf()))
                 }
                 Origin::Row(row) => self.in_project(Path::new(&row.table.source)),
                 Origin::Object(..) => PathBuf::new(),

@@ -36,6 +36,12 @@ pub(crate) enum Inherited {
 }
 
 impl Blobs {
+    /// Whether a sweep has anything to look at. An error counts as yes, so that the sweep reports it.
+    pub(crate) async fn may_have_objects(&self) -> bool {
+        let mut listed = stream::iter(self.dirs()).flat_map(|dir| self.store.list(Some(&dir)));
+        listed.next().await.is_some()
+    }
+
     /// Removes the blobs of this queue that are not needed.
     pub(crate) async fn sweep(&self, needed: &Needed) -> Result<Collected> {
         let unneeded = self.unneeded(needed, self.owns_inherited().await?).await?;
