@@ -1,12 +1,31 @@
-//! Reads how much room a file system has left, and decides whether it is full.
+//! Reads how much room a file system has left, and decides whether it is full, and whether it is local.
 
 #![forbid(unsafe_code)]
 
 use std::fs::File;
 use std::path::Path;
 
-use rustix::fs::{StatVfs, fstatvfs, statvfs};
+use rustix::fs::{StatVfs, fstatfs, fstatvfs, statvfs};
 use rustix::process::geteuid;
+
+/// File systems to which no other machine writes: ext4, XFS, Btrfs, ZFS, F2FS and tmpfs.
+const LOCAL_FILE_SYSTEMS: [u32; 6] = [
+    0xef53,
+    0x5846_5342,
+    0x9123_683e,
+    0x2fc1_2fc1,
+    0xf2f5_2010,
+    0x0102_1994,
+];
+
+/// Whether this machine's kernel sees every change of this file or directory.
+#[must_use]
+pub fn is_local(file: &File) -> bool {
+    let kind = fstatfs(file)
+        .ok()
+        .and_then(|system| u32::try_from(system.f_type).ok());
+    kind.is_some_and(|kind| LOCAL_FILE_SYSTEMS.contains(&kind))
+}
 
 /// The free space below which a file system counts as full. Writes fail before the last byte is used.
 #[derive(Clone, Copy, Debug)]

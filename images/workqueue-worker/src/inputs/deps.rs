@@ -2,6 +2,7 @@
 
 mod glob;
 mod snapshot;
+mod watch;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -15,6 +16,7 @@ use queue::name::{decoded_path, encoded_path, hash};
 use queue::pipeline::{DepDigest, DepDigests, Pipeline, Stage};
 use timestamps::WallMs;
 
+pub(crate) use self::snapshot::Scrutiny;
 use self::snapshot::Snapshot;
 use super::digest_cache::DigestCache;
 use super::fingerprint::{Digest, Fingerprint};
@@ -110,7 +112,7 @@ impl Deps {
     }
 
     /// Whether reading the `deps` of this pipeline again would give the same result.
-    pub(crate) fn is_current(&self, pipeline: &Pipeline) -> bool {
+    pub(crate) fn is_current(&self, pipeline: &Pipeline, scrutiny: Scrutiny) -> bool {
         pipeline
             .stages
             .iter()
@@ -118,7 +120,7 @@ impl Deps {
                 None => stage.run.iter().all(|run| run.deps.is_empty()),
                 Some(deps) => {
                     let deps = deps.lock();
-                    deps.stage == *stage && deps.snapshot.is_current()
+                    deps.stage == *stage && deps.snapshot.is_current(scrutiny)
                 }
             })
     }
@@ -156,7 +158,7 @@ impl Deps {
             return Ok(None);
         };
         let started = Instant::now();
-        let added = if deps.snapshot.is_current() {
+        let added = if deps.snapshot.is_current(Scrutiny::Quick) {
             None
         } else {
             deps.compare()?
@@ -250,7 +252,7 @@ pub(crate) fn ensure_exist(pipeline: &Pipeline) -> Result<(), DepsError> {
 
 fn snapshot_of(files: &[DepFile], looked_at: Vec<PathBuf>, read_from: WallMs) -> Snapshot {
     let files = files.iter().map(|file| file.path.clone());
-    Snapshot::take(looked_at.into_iter().chain(files), read_from)
+    Snapshot::take(looked_at.into_iter().chain(files).collect(), read_from)
 }
 
 fn find(stage: &Stage) -> Result<Found, DepsError> {

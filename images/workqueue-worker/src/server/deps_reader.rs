@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::broker::Broker;
-use crate::inputs::deps::Deps;
+use crate::inputs::deps::{Deps, Scrutiny};
 
 pub(crate) struct DepsReader {
     /// The directory with the cached digests.
@@ -27,14 +27,22 @@ pub(crate) struct DepsReader {
 
 #[derive(Default)]
 struct LastRead {
-    /// `None` after a failure.
-    started: Option<Instant>,
+    /// When the last check began, and how thorough it was. `None` after a failure.
+    started: Option<(Instant, Scrutiny)>,
     deps: Option<Deps>,
 }
 
 impl LastRead {
-    fn digests(&mut self, pipeline: &Pipeline, state: &Path) -> Result<DepDigests> {
-        let current = self.deps.take().filter(|deps| deps.is_current(pipeline));
+    fn digests(
+        &mut self,
+        pipeline: &Pipeline,
+        state: &Path,
+        scrutiny: Scrutiny,
+    ) -> Result<DepDigests> {
+        let current = self
+            .deps
+            .take()
+            .filter(|deps| deps.is_current(pipeline, scrutiny));
         let deps = current.map_or_else(|| Deps::read(pipeline, state), Ok)?;
         Ok(self.deps.insert(deps).digests())
     }
@@ -53,9 +61,14 @@ impl DepsReader {
     /// Gives the queue digests that are at most `age_max` old. If the caller stops waiting, the files are still read
     /// into the cache.
     pub(super) async fn refresh(&self, broker: &Broker, age_max: Duration) -> Result<()> {
+        self.read(broker, age_max, Scrutiny::Full).await
+    }
+
+    async fn read(&self, broker: &Broker, age_max: Duration, scrutiny: Scrutiny) -> Result<()> {
         let called_at = Instant::now();
         let mut last = Arc::clone(&self.last).lock_owned().await;
-        if last.started.is_some_and(|at| at + age_max > called_at) {
+        let is_enough = |(at, earlier)| at + age_max > called_at && earlier >= scrutiny;
+        if last.started.is_some_and(is_enough) {
             return Ok(());
         }
         last.started = None;
@@ -69,11 +82,11 @@ impl DepsReader {
         if pipeline.has_deps() {
             let state = self.state.clone();
             let (digests, lock) =
-                spawn_blocking(move || (last.digests(&pipeline, &state), last)).await?;
+                spawn_blocking(move || (last.digests(&pipeline, &state, scrutiny), last)).await?;
             last = lock;
             broker.ask(ask::SetDeps(digests?)).await?;
         }
-        last.started = Some(started);
+        last.started = Some((started, scrutiny));
         Ok(())
     }
 
@@ -82,7 +95,8 @@ impl DepsReader {
         if !self.has_deps.load(Relaxed) || broker.is_elsewhere() {
             return;
         }
-        if self.refresh(broker, Duration::ZERO).await.is_err() {
+        let read = self.read(broker, Duration::ZERO, Scrutiny::Quick).await;
+        if read.is_err() {
             // The content is unknown, and the next submission says why. If this request fails, so does the report.
             let _ = broker.ask(ask::SetDeps(DepDigests::new())).await;
         }

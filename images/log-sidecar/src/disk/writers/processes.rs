@@ -6,8 +6,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use disk_space::is_local;
 use processes::open_files::{self, has_vanished};
-use rustix::fs::{AtFlags, CWD, StatxFlags, fstatfs, statx};
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use rustix::process::Pid;
 use rustix::time::{ClockId, clock_gettime};
 use tailing::disk::{Stat, Writers};
@@ -22,15 +23,6 @@ const LIFETIME_MIN: Duration = Duration::from_secs(1);
 const LIFETIME_FACTOR: u32 = 100;
 /// The PID namespace of the machine itself. Linux gives it the same number everywhere.
 const HOST_NAMESPACE: &str = "pid:[4026531836]";
-/// File systems to which no other machine writes: ext4, XFS, Btrfs, ZFS, F2FS and tmpfs.
-const LOCAL_FILE_SYSTEMS: [u32; 6] = [
-    0xef53,
-    0x5846_5342,
-    0x9123_683e,
-    0x2fc1_2fc1,
-    0xf2f5_2010,
-    0x0102_1994,
-];
 
 /// The last list of open files, which is rebuilt on demand once it has expired.
 #[derive(Default)]
@@ -112,13 +104,6 @@ fn file_behind(descriptor: &Path) -> io::Result<(u64, u64)> {
 /// The CPU time that this thread has used.
 fn cpu_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
-}
-
-fn is_local(file: &fs::File) -> bool {
-    let kind = fstatfs(file)
-        .ok()
-        .and_then(|system| u32::try_from(system.f_type).ok());
-    kind.is_some_and(|kind| LOCAL_FILE_SYSTEMS.contains(&kind))
 }
 
 #[cfg(test)]
