@@ -10,6 +10,7 @@ mod plan;
 pub(crate) mod previous_calls;
 mod row_files;
 mod rows;
+mod settled;
 mod steps;
 
 use std::collections::BTreeSet;

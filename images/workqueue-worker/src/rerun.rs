@@ -1,5 +1,6 @@
 //! The operations with which all front ends take the steps of [`queue::call`]: requests, and the files in the output directories.
 
+pub(crate) mod call_record;
 pub(crate) mod left_behind;
 pub(crate) mod named;
 pub(crate) mod obsolete;

@@ -30,7 +30,7 @@ pub(crate) const OUTPUT_FINGERPRINTS: &str = "output-fingerprints";
 /// describes all files of an outdated stage as added.
 pub(crate) const DEP_MANIFEST: &str = "deps.json";
 
-/// The result of the last successful call of `make`. After a loss, the next call submits every input, and the queue
+/// The result of the last successful call of `make` or `run --each`. After a loss, the next call submits every input, and the queue
 /// finds that they are done. Stale content would skip work, so the file is emptied and synced before the queue changes.
 pub(crate) const LAST_CALL: &str = "last-call.json";
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use management::{Listener, Loaded};
 use parking_lot::Mutex;
-use queue::call::{self, Conclusion};
+use queue::call::{self, CallResult, Conclusion};
 use queue::{Item, StageStatus, State, Status, ask};
 use queue_store::QueueStore;
 use timestamps::WallMs;
@@ -22,14 +22,18 @@ use super::web_ui::RunWebUi;
 use crate::config::{Args, Config};
 use crate::display::{Counts, Display};
 use crate::each::previous_calls::{
-    command_since, compare_with_known, count_others, forget_others, name_crashing_items,
+    command_since, compare_with_known, count_cancelled_others, forget_others, name_crashing_items,
     obsolete_outputs, was_killed,
 };
 use crate::each::{Each, EachSource, EachSteps, OwnEdits, Planned};
 use crate::own_files::STATE_DIR;
 use crate::protocol::outcome::CallOutcome;
+use crate::rerun::call_record::CallRecord;
 use crate::rerun::outputs::OutputCheck;
-use crate::rerun::{self, obsolete::Examined};
+use crate::rerun::{
+    self,
+    obsolete::{Examined, Obsolete},
+};
 use crate::server::broker::Broker;
 use crate::server::notify::NotifyProxy;
 use crate::worker::attempt::Finished;
@@ -69,8 +73,11 @@ struct EachJob {
     /// `None` before the first files are submitted.
     waiting: Mutex<Option<Waiting>>,
     files: Mutex<Files>,
-    /// The submitted files. `None` in a new queue, which has no obsolete outputs.
-    submitted: Option<Mutex<Vec<Planned>>>,
+    /// The files that are submitted or settled.
+    submitted: Mutex<Vec<Planned>>,
+    /// Whether the queue had items before this call. A new queue has no obsolete outputs.
+    has_history: bool,
+    record: CallRecord,
     check: Mutex<OutputCheck>,
     state: PathBuf,
     /// Whether the previous call was killed, so that this one continues it.
@@ -128,20 +135,25 @@ pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
 
     let stages = broker.ask_blocking(ask::Status)?.stages;
     let has_history = stages.iter().any(|stage| count(stage, &State::ALL) > 0);
+    let record = each.call_record(&state);
     if has_history {
+        each.mark_unchanged(&mut planned, &record, &stages);
+        record.forget()?;
         compare_with_known(&each, &mut planned, broker)?;
     }
     each.compare_rows(&planned, broker)?;
     // The worker must not begin with files of an earlier call.
     runtime.block_on(forget_others(&planned, broker))?;
-    let count_others = |state| runtime.block_on(count_others(&planned, broker, state));
-    let cancelled_earlier = count_others(State::Cancelled)?;
-    let is_exclusive = page.is_none() && cancelled_earlier == 0 && count_others(State::Done)? == 0;
+    let cancelled_earlier = runtime.block_on(count_cancelled_others(&planned, broker))?;
+    let mut check = OutputCheck::below(&each.output);
+    let finished = runtime.block_on(each.examine_finished(&mut planned, broker, &mut check))?;
+    let is_exclusive = page.is_none() && cancelled_earlier == 0 && !finished.has_others;
 
     let each = Arc::new(each);
     let source = EachSource::new(
         session.local(),
         Arc::clone(&each),
+        finished.outputs,
         is_exclusive,
         runtime.clone(),
     );
@@ -150,7 +162,7 @@ pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
         notify_proxy: loaded.args.notify_proxy.clone(),
         is_restart: runtime.block_on(was_killed(&each, broker, opened_at))?,
         has_doubts: AtomicBool::new(each.settle_edits(&planned)?),
-        check: Mutex::new(OutputCheck::below(&each.output)),
+        check: Mutex::new(check),
         each,
         session: session.clone(),
         page,
@@ -162,7 +174,9 @@ pub(super) fn run(loaded: &Loaded<Args>, mut each: Each) -> Result<ExitCode> {
         planned: Mutex::new(planned),
         waiting: Mutex::default(),
         state,
-        submitted: has_history.then(Mutex::default),
+        submitted: Mutex::default(),
+        has_history,
+        record,
     };
     Ok(session.run(loaded, job, Arc::new(source))?.into())
 }
@@ -283,26 +297,23 @@ impl Job for EachJob {
         self.each.display.finish();
         let lacks_files = self.each.update_rows(broker).await?;
         self.has_doubts.fetch_or(lacks_files, Ordering::Relaxed);
-        let Some(submitted) = self
-            .submitted
-            .as_ref()
-            .map(|it| std::mem::take(&mut *it.lock()))
-        else {
-            return Ok(0);
-        };
-        let obsolete = obsolete_outputs(
-            &self.each,
-            &submitted,
-            broker,
-            self.command_since,
-            Examined::Finished,
-        )
-        .await?;
-        let check = std::mem::take(&mut *self.check.lock());
-        check.report(broker, Some(&self.state)).await?;
+        let submitted = std::mem::take(&mut *self.submitted.lock());
+        let mut obsolete = Obsolete::default();
+        if self.has_history {
+            let since = self.command_since;
+            obsolete =
+                obsolete_outputs(&self.each, &submitted, broker, since, Examined::Finished).await?;
+            let check = std::mem::take(&mut *self.check.lock());
+            check.report(broker, Some(&self.state)).await?;
+        }
+
         let status = broker.ask(ask::Status).await?;
-        let outcome = outcome_of(&status, &self.files.lock())?;
-        obsolete.settle(self.conclude(&outcome).pruning)?;
+        let conclusion = self.conclude(&outcome_of(&status, &self.files.lock())?);
+        let remaining = obsolete.settle(conclusion.pruning)?;
+        if conclusion.result == CallResult::Success && remaining == 0 {
+            let versions = self.each.versions(&submitted);
+            self.record.remember(status.stages, versions)?;
+        }
         Ok(0)
     }
 
@@ -383,20 +394,24 @@ impl EachJob {
     fn submit_complete(&self, mut planned: Vec<Planned>) -> Result<Vec<Planned>> {
         self.files.lock().waiting = planned.len() as u64;
         let growing = planned.extract_if(.., |file| !file.at_rest).collect();
-        let mut rest = planned.as_slice();
+
+        // Settled files come first.
+        planned.sort_by_key(|file| !file.is_settled);
+        let (settled, mut rest) = planned.split_at(planned.partition_point(|file| file.is_settled));
+        self.each.count_skipped(settled.len());
+        self.count_submitted(settled);
         while !rest.is_empty() && !self.session.is_stopped() {
             let (files, later) = rest.split_at(chunk_length(rest));
             self.submit(files)?;
             rest = later;
         }
-        if let Some(submitted) = &self.submitted {
-            // The first list is by far the longest, and keeps its memory.
-            let mut submitted = submitted.lock();
-            if submitted.is_empty() {
-                *submitted = planned;
-            } else {
-                submitted.append(&mut planned);
-            }
+
+        // The first list is by far the longest, and keeps its memory.
+        let mut submitted = self.submitted.lock();
+        if submitted.is_empty() {
+            *submitted = planned;
+        } else {
+            submitted.append(&mut planned);
         }
         Ok(growing)
     }
@@ -410,10 +425,14 @@ impl EachJob {
             is_restart: self.is_restart,
         };
         self.session.runtime.block_on(steps.enqueue())?;
+        self.count_submitted(planned);
+        Ok(())
+    }
+
+    fn count_submitted(&self, planned: &[Planned]) {
         let mut files = self.files.lock();
         files.submitted += planned.len() as u64;
         files.waiting -= planned.len() as u64;
-        Ok(())
     }
 
     fn conclude(&self, outcome: &CallOutcome) -> Conclusion {

@@ -19,7 +19,7 @@ use queue::pipeline::Pipeline;
 use queue::{ItemId, PublishedFile, ask, meta_variant};
 
 use self::dep_changes::DepChanges;
-use self::last_call::LastCall;
+use self::last_call::{LastCall, Success};
 use self::ledger::Ledger;
 use self::settled::{Settled, check_outputs};
 use self::source::InPlace;
@@ -143,12 +143,10 @@ impl Make {
         };
 
         let is_forced = repeats || !orphans.is_empty();
-        let mut success = self
-            .last_call
-            .success()
-            .filter(|_| !is_forced && !self.inputs.is_incomplete());
         let stages = broker.ask(ask::Status).await?.stages;
-        success.take_if(|success| success.stages != stages);
+        let success: Option<Success> = (!is_forced && !self.inputs.is_incomplete())
+            .then(|| self.last_call.record.read(&stages))
+            .flatten();
 
         let mut settled = None;
         match success {
@@ -174,7 +172,7 @@ impl Make {
             _ => {}
         }
 
-        self.last_call.forget()?;
+        self.last_call.record.forget()?;
         self.ledger.record(&self.inputs.files)?;
         broker.ask(ask::SetDeps(self.deps.digests())).await?;
         let called = settled

@@ -2,14 +2,14 @@
 //!
 //! Outputs are known when a command has ended. The first input that makes a file owns it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
 use parking_lot::Mutex;
-use queue::name::{decoded, decoded_path};
+use queue::name::{decoded, decoded_path, hash};
 use queue::{Item, Outcome, Report, Request, State};
 
 use crate::clock;
@@ -26,6 +26,8 @@ pub(crate) struct EachSource {
     local: Local,
     each: Arc<Each>,
     owners: Mutex<Owners>,
+    /// Hashes of the names of the outputs that earlier calls have written for the current inputs.
+    earlier_outputs: HashSet<u64>,
     is_exclusive: bool,
     runtime: tokio::runtime::Handle,
 }
@@ -55,6 +57,7 @@ impl EachSource {
     pub(crate) fn new(
         local: Local,
         each: Arc<Each>,
+        earlier_outputs: HashSet<u64>,
         is_exclusive: bool,
         runtime: tokio::runtime::Handle,
     ) -> Self {
@@ -62,6 +65,7 @@ impl EachSource {
             local,
             each,
             owners: Mutex::default(),
+            earlier_outputs,
             is_exclusive,
             runtime,
         }
@@ -115,7 +119,9 @@ impl Source for EachSource {
         let mut owners = self.owners.lock();
 
         let is_new = |output: &Output| !owners.by_output.contains_key(&output.name);
-        let may_be_earlier = |output: &Output| is_new(output) && output.exists;
+        let may_be_earlier = |output: &Output| {
+            is_new(output) && output.exists && self.earlier_outputs.contains(&hash(&output.name))
+        };
         if !owners.has_earlier && outputs.iter().any(may_be_earlier) {
             self.runtime
                 .block_on(owners.add_earlier(&self.local.broker, &self.each))?;

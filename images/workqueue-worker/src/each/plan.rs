@@ -20,7 +20,7 @@ use super::own_edits::{Author, Edit};
 use super::rows::NOTHING;
 use crate::inputs::fingerprint::{FileContent, Fingerprint};
 use crate::inputs::rows::{Row, check_columns};
-use crate::inputs::walk::{self, FileStatus, FoundFile, Skipped, walk};
+use crate::inputs::walk::{self, FileStatus, FoundFile, Skipped, Stamp, walk};
 use crate::rerun::named::{self, NamedOutputs};
 
 /// A file that has not changed for this time is complete.
@@ -32,6 +32,8 @@ pub(crate) struct Planned {
     input: Input,
     /// The file has not changed for a while, so no other program is writing it.
     pub(crate) at_rest: bool,
+    /// The file is done and unchanged, so the call does not submit it.
+    pub(crate) is_settled: bool,
     /// The plain id and the record of a file that is as the command of the item `id` has left it.
     pub(super) edit: Option<Box<(ItemId, Edit)>>,
 }
@@ -57,6 +59,14 @@ impl Planned {
         match self.input {
             Input::Row { index } => Some(index),
             Input::File { .. } => None,
+        }
+    }
+
+    /// `None` for a row.
+    pub(super) fn stamp(&self) -> Option<Stamp> {
+        match &self.input {
+            Input::File { content, .. } => Some(content.stamp),
+            Input::Row { .. } => None,
         }
     }
 
@@ -106,6 +116,7 @@ impl Each {
             id: self.register(self.plain_id(row.name_in_id(), &row.text)),
             input: Input::Row { index },
             at_rest: true,
+            is_settled: false,
             edit: None,
         }
     }
@@ -157,6 +168,7 @@ impl Each {
             },
             // A modification time in the future is ignored.
             at_rest: edit.is_some() || status.age().is_none_or(|age| age >= AT_REST),
+            is_settled: false,
             edit,
         }
     }

@@ -1,6 +1,6 @@
 //! Examines the items that earlier calls of `run --each` have left in the queue.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs;
 use std::path::Path;
 
@@ -19,7 +19,7 @@ use crate::side_files;
 
 /// Cancels the unfinished items of inputs that are gone, have changed, or were for another command.
 pub(crate) async fn forget_others(planned: &[Planned], broker: &Broker) -> Result<()> {
-    let wanted: BTreeSet<&ItemId> = planned.iter().map(|it| &it.id).collect();
+    let wanted: HashSet<&ItemId> = planned.iter().map(|it| &it.id).collect();
     cancel_others(broker, |item| wanted.contains(&item.id)).await
 }
 
@@ -32,7 +32,8 @@ pub(crate) fn compare_with_known(
     if each.rows.is_some() {
         return Ok(());
     }
-    for files in planned.chunks_mut(IDS_MAX) {
+    let mut unsettled: Vec<_> = planned.iter_mut().filter(|it| !it.is_settled).collect();
+    for files in unsettled.chunks_mut(IDS_MAX) {
         let ids = files.iter().map(|file| file.id.clone()).collect();
         let known: BTreeMap<ItemId, String> = broker
             .ask_blocking(ask::Known(ids))?
@@ -66,14 +67,10 @@ pub(crate) fn command_since(each: &Each, state: &Path, broker: &Broker) -> Resul
     Ok(now)
 }
 
-/// The number of items in a state that belong to other inputs or versions. This call may overwrite their outputs.
-pub(crate) async fn count_others(
-    planned: &[Planned],
-    broker: &Broker,
-    state: State,
-) -> Result<u64> {
+/// The number of cancelled items that belong to other inputs or versions. This call may overwrite their outputs.
+pub(crate) async fn count_cancelled_others(planned: &[Planned], broker: &Broker) -> Result<u64> {
     // A file that is still being written gets another id.
-    let wanted: BTreeSet<&ItemId> = planned
+    let wanted: HashSet<&ItemId> = planned
         .iter()
         .filter(|it| it.at_rest)
         .map(|it| &it.id)
@@ -83,7 +80,7 @@ pub(crate) async fn count_others(
         count += u64::from(!wanted.contains(&item.id));
         Ok(())
     };
-    for_each(broker, small_pages(state), visit).await?;
+    for_each(broker, small_pages(State::Cancelled), visit).await?;
     Ok(count)
 }
 
@@ -119,8 +116,12 @@ pub(crate) async fn obsolete_outputs(
     since: WallMs,
     examined: Examined,
 ) -> Result<Obsolete> {
-    let ids: Vec<&ItemId> = planned.iter().map(|it| &it.id).collect();
-    let mut obsolete = Obsolete::find(broker, &ids, &each.output, examined).await?;
+    let ids_of = |is_settled: bool| {
+        let files = planned.iter().filter(|it| it.is_settled == is_settled);
+        Vec::from_iter(files.map(|it| &it.id))
+    };
+    let mut obsolete = Obsolete::find(broker, &ids_of(false), &each.output, examined).await?;
+    obsolete.spare_outputs_of(broker, &ids_of(true)).await?;
     obsolete.retain(|file| file.at >= since);
     if each.has_numbered_names {
         obsolete.retain_same_versions();

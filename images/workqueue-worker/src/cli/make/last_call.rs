@@ -1,11 +1,9 @@
-//! Remembers a successful call of `make`, so that the next one need not submit every input again.
+//! Compares the inputs of `make` with those of its last successful call.
 
 use std::collections::HashSet;
-use std::fs;
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use queue::pipeline::{DepDigests, Pipeline};
 use queue::{ItemId, StageStatus, SubmissionName};
 use serde::{Deserialize, Serialize};
@@ -13,13 +11,11 @@ use serde::{Deserialize, Serialize};
 use crate::cli::inputs::Input;
 use crate::cli::wait::Tally;
 use crate::inputs::named_files::{NamedFiles, Rules};
-use crate::side_files;
+use crate::rerun::call_record::{CallRecord, hash_of};
 
-/// The file that describes the last call. It has content only while no later call has changed the queue.
 pub(super) struct LastCall {
-    path: PathBuf,
-    /// Hash of the pipeline and its `deps`. If another build computes hashes differently, that costs only time.
-    key: u64,
+    pub(super) record: CallRecord,
+    /// The inputs of this call.
     inputs: Vec<InputVersion>,
 }
 
@@ -29,12 +25,9 @@ pub(super) struct InputVersion(ItemId, u64);
 
 #[derive(Deserialize, Serialize)]
 pub(super) struct Success {
-    key: u64,
     inputs: Vec<InputVersion>,
     /// The submissions that have the results.
     pub(super) runs: Vec<SubmissionName>,
-    /// The status of the queue, which shows whether it has lost items since.
-    pub(super) stages: Vec<StageStatus>,
     /// The warnings about missing results.
     pub(super) gaps: Vec<String>,
     pub(super) done: u64,
@@ -55,29 +48,15 @@ impl LastCall {
         deps: &DepDigests,
         files: &[Input],
     ) -> Self {
-        let mut hasher = DefaultHasher::new();
-        pipeline.version.hash(&mut hasher);
-        deps.hash(&mut hasher);
         let named_files = NamedFiles::new(pipeline, Rules::default());
         let version = |input: &Input| {
-            let mut hasher = DefaultHasher::new();
-            for stamp in named_files.stamps(&input.meta) {
-                stamp.hash(&mut hasher);
-            }
-            input.identity.hash(&mut hasher);
-            InputVersion(input.id.clone(), hasher.finish())
+            let stamps = Vec::from_iter(named_files.stamps(&input.meta));
+            InputVersion(input.id.clone(), hash_of((stamps, input.identity)))
         };
         Self {
-            path: state.join(side_files::LAST_CALL),
-            key: hasher.finish(),
+            record: CallRecord::new(state, (&pipeline.version, deps)),
             inputs: files.iter().map(version).collect(),
         }
-    }
-
-    /// The result of the last call, if it had the same pipeline.
-    pub(super) fn success(&self) -> Option<Success> {
-        let success: Success = serde_json::from_slice(&fs::read(&self.path).ok()?).ok()?;
-        (success.key == self.key).then_some(success)
     }
 
     pub(super) fn has_inputs_of(&self, success: &Success) -> bool {
@@ -105,13 +84,6 @@ impl LastCall {
         Some(Difference { added, removed })
     }
 
-    /// Must be called before the queue is changed.
-    pub(super) fn forget(&self) -> Result<()> {
-        fs::File::create(&self.path)
-            .and_then(|file| file.sync_all())
-            .with_context(|| format!("writing {} failed", self.path.display()))
-    }
-
     pub(super) fn remember(
         &self,
         runs: &[SubmissionName],
@@ -120,16 +92,13 @@ impl LastCall {
         gaps: Vec<String>,
     ) -> Result<()> {
         let success = Success {
-            key: self.key,
             inputs: self.inputs.clone(),
             runs: runs.to_vec(),
-            stages,
             gaps,
             done: tally.items.done,
             unrouted: tally.unrouted,
         };
-        fs::write(&self.path, serde_json::to_vec(&success)?)
-            .with_context(|| format!("writing {} failed", self.path.display()))
+        self.record.remember(stages, success)
     }
 }
 

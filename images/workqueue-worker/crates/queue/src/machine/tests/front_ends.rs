@@ -310,11 +310,13 @@ fn make_publishes_the_results_of_a_fresh_call() {
     check_seeds(20, |seed| check_calls(World::new(FrontEnd::Make, seed)));
 }
 
-/// Plays `make` with only the inputs that have changed since its last success, among them some with the same output.
-fn check_calls_without_settled_inputs(seed: u64) {
-    let mut world = World::new(FrontEnd::Make, seed);
-    for _ in 0..world.rng.below(4) {
-        world.edit_stages();
+/// Plays calls with only the inputs that have changed since the last success, among them some with the same output.
+fn check_calls_without_settled_inputs(front_end: FrontEnd, seed: u64) {
+    let mut world = World::new(front_end, seed);
+    if front_end == FrontEnd::Make {
+        for _ in 0..world.rng.below(4) {
+            world.edit_stages();
+        }
     }
     let mut settled: Vec<ItemId> = Vec::new();
     for _ in 0..ROUNDS {
@@ -333,7 +335,7 @@ fn check_calls_without_settled_inputs(seed: u64) {
         changed.retain(|id| !settled.contains(id));
         let mut call = Client::new(
             &mut world.project,
-            FrontEnd::Make,
+            front_end,
             changed.clone(),
             Repeat::Nothing,
         )
@@ -364,7 +366,16 @@ fn check_calls_without_settled_inputs(seed: u64) {
 
 #[test]
 fn make_without_its_settled_inputs_publishes_the_results_of_a_fresh_call() {
-    check_seeds(40, check_calls_without_settled_inputs);
+    check_seeds(40, |seed| {
+        check_calls_without_settled_inputs(FrontEnd::Make, seed)
+    });
+}
+
+#[test]
+fn run_each_without_its_settled_inputs_publishes_the_results_of_a_fresh_call() {
+    check_seeds(20, |seed| {
+        check_calls_without_settled_inputs(FrontEnd::Each, seed)
+    });
 }
 
 #[test]
