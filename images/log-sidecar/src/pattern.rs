@@ -9,10 +9,10 @@ mod name;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
+use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
-use std::{fmt, fs};
 
 use regex::bytes::Regex;
 use tailing::generation::escaped;
@@ -59,18 +59,9 @@ pub(crate) enum Entry<'a> {
 }
 
 /// A pattern was rejected. The text describes the expected value to the user.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct InvalidPattern(String);
-
-// === impl InvalidPattern ===
-
-impl fmt::Display for InvalidPattern {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for InvalidPattern {}
 
 // === impl Pattern ===
 

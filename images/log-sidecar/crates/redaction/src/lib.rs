@@ -30,7 +30,6 @@ mod split;
 mod suspects;
 
 use std::borrow::Cow;
-use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -80,18 +79,9 @@ pub struct Context {
 }
 
 /// A rule was rejected. The text describes the expected value to the user.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub struct InvalidRule(String);
-
-// === impl InvalidRule ===
-
-impl fmt::Display for InvalidRule {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for InvalidRule {}
 
 // === impl Redaction ===
 

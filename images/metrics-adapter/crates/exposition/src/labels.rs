@@ -6,6 +6,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use metrics_text::{is_plain_name, unescape};
+
 #[cfg(test)]
 mod tests;
 
@@ -86,23 +88,7 @@ pub(crate) fn escape(text: &str) -> String {
 /// Whether a text is a valid label name.
 #[must_use]
 pub fn is_label_name(name: &str) -> bool {
-    is_name(name, |byte| byte.is_ascii_alphanumeric() || byte == b'_')
-}
-
-/// Whether a text is a valid metric name, which may also have colons.
-#[must_use]
-pub fn is_metric_name(name: &str) -> bool {
-    is_name(name, |byte| {
-        byte.is_ascii_alphanumeric() || byte == b'_' || byte == b':'
-    })
-}
-
-fn is_name(name: &str, is_allowed: impl Fn(u8) -> bool) -> bool {
-    name.bytes().all(is_allowed)
-        && name
-            .bytes()
-            .next()
-            .is_some_and(|first| !first.is_ascii_digit())
+    is_plain_name(name) && !name.contains(':')
 }
 
 /// Parses rendered pairs. Returns fewer pairs, or none, for text that was not rendered by this module.
@@ -123,19 +109,4 @@ pub fn pairs(mut rest: &str) -> impl Iterator<Item = (&str, Cow<'_, str>)> {
         rest = tail[end + 1..].strip_prefix(',').unwrap_or_default();
         Some((name, unescape(value)))
     })
-}
-
-fn unescape(value: &str) -> Cow<'_, str> {
-    if !value.contains('\\') {
-        return Cow::Borrowed(value);
-    }
-    let mut out = String::with_capacity(value.len());
-    let mut chars = value.chars();
-    while let Some(c) = chars.next() {
-        match c {
-            '\\' => out.extend(chars.next().map(|c| if c == 'n' { '\n' } else { c })),
-            c => out.push(c),
-        }
-    }
-    Cow::Owned(out)
 }

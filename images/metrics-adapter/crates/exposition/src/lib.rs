@@ -314,7 +314,7 @@ impl Page {
 
     fn is_requested(&self) -> bool {
         let name = &self.open.name;
-        let stem = name.strip_suffix("_total").unwrap_or(name);
+        let stem = name.trim_suffix("_total");
         self.requested.is_empty() || self.requested.iter().any(|name| name.starts_with(stem))
     }
 
@@ -338,7 +338,7 @@ impl Page {
             return;
         }
         *state = State::Refused;
-        if !allows_quotes && !labels::is_metric_name(name) {
+        if !allows_quotes && !metrics_text::is_plain_name(name) {
             return;
         }
         let open_metrics = self.format == Format::OpenMetrics;

@@ -120,7 +120,7 @@ fn check(format: Format, families: &[ReadFamily]) -> Result<()> {
             value,
         } in &family.samples
         {
-            if !super::labels::is_metric_name(name) {
+            if !metrics_text::is_plain_name(name) {
                 bail!("{name:?} is not a valid metric name");
             }
             let distinct: HashSet<&String> = labels.iter().map(|(name, _)| name).collect();

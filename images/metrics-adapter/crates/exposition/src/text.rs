@@ -1,6 +1,8 @@
 //! Writes the two text formats. They are almost the same. Values that OpenMetrics forbids are left out there.
 
-use super::labels::{escape, is_metric_name};
+use metrics_text::is_plain_name;
+
+use super::labels::escape;
 use super::{Kind, Value, number};
 
 /// Appends to a page.
@@ -30,7 +32,7 @@ impl Writer<'_> {
     }
 
     pub(super) fn header_with_type(&mut self, name: &str, help: &str, kind: &str) {
-        let name = if is_metric_name(name) {
+        let name = if is_plain_name(name) {
             name
         } else {
             &format!("\"{}\"", escape(name))

@@ -14,7 +14,6 @@ mod frame;
 mod graph;
 mod input;
 mod reader;
-mod text;
 mod writer;
 
 #[cfg(any(test, feature = "fake"))]

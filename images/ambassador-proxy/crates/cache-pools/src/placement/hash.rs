@@ -12,8 +12,8 @@ pub(crate) use functions::CRC16_TABLE;
 pub use functions::crc16;
 pub(super) use functions::md5_points;
 use functions::{
-    FNV_32_BASIS, FNV_32_PRIME, FNV_64_BASIS_LOW, FNV_64_PRIME_LOW, crc32a, fnv1, fnv1a, hsieh,
-    jenkins, murmur, one_at_a_time,
+    FNV_32_BASIS, FNV_32_PRIME, FNV_64_BASIS_LOW, FNV_64_PRIME_LOW, fnv1, fnv1a, hsieh, jenkins,
+    murmur, one_at_a_time,
 };
 
 /// A hash function. Each comment begins with the name in configuration files.
@@ -108,8 +108,8 @@ impl Hash {
             Hash::OneAtATime => one_at_a_time::<SIGNED>(key),
             Hash::Md5 => md5_points(key)[0],
             Hash::Crc16 => crc16(key),
-            Hash::Crc32 => (crc32a(key) >> 16) & 0x7fff,
-            Hash::Crc32a => crc32a(key),
+            Hash::Crc32 => (crc32fast::hash(key) >> 16) & 0x7fff,
+            Hash::Crc32a => crc32fast::hash(key),
             // The low 32 bits of the result do not depend on the high ones, so 32 bits are enough.
             Hash::Fnv1_64 => fnv1::<SIGNED>(key, FNV_64_BASIS_LOW, FNV_64_PRIME_LOW),
             Hash::Fnv1a64 => fnv1a::<SIGNED>(key, FNV_64_BASIS_LOW, FNV_64_PRIME_LOW),

@@ -1,7 +1,7 @@
 //! Writes the samples of a source in the text formats.
 
 use super::{Family, Part, Sample};
-use crate::labels::{escape, is_metric_name};
+use crate::labels::escape;
 use crate::number;
 
 pub(super) struct Lines<'a> {
@@ -22,7 +22,7 @@ impl<'a> Lines<'a> {
         Self {
             text,
             family,
-            needs_quotes: !is_metric_name(&family.name),
+            needs_quotes: !metrics_text::is_plain_name(&family.name),
             is_open_metrics,
             has_exemplars,
         }

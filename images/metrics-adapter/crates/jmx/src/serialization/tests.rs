@@ -196,19 +196,13 @@ fn texts_of_all_kinds() {
     assert_eq!(bytes[4], 0x7c);
     let (graph, root) = read_object(&bytes, &Limits::default()).unwrap();
     assert_eq!(graph.text(root), Some(long.as_str()));
-    // Half a pair is legal in Java; bytes that are no text are not.
+    // Half a pair is legal in Java. It is replaced, and so are bytes that are no text.
     let half = Sample::new().raw(&[0x74, 0, 4, b'a', 0xed, 0xa0, 0x80]);
     let (graph, root) = read(&half);
     assert_eq!(graph.text(root), Some("a\u{fffd}"));
-    for bad in [
-        &[0x74, 0, 1, 0xff][..],
-        &[0x74, 0, 2, 0xc3, 0x41],
-        &[0x74, 0, 1, 0x80],
-    ] {
-        assert!(matches!(
-            refused(&Sample::new().raw(bad)).problem,
-            Problem::Structure(_)
-        ));
+    for bad in [0xff, 0x80] {
+        let (graph, root) = read(&Sample::new().raw(&[0x74, 0, 2, bad, b'a']));
+        assert_eq!(graph.text(root), Some("\u{fffd}a"));
     }
 }
 

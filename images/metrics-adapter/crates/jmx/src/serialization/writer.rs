@@ -1,7 +1,8 @@
 //! Writes the few objects that JMX calls contain to a buffer. Each object is written completely with its classes, so
 //! that no handles need to be counted.
 
-use super::text::encode;
+use simd_cesu8::mutf8;
+
 use super::{HEADER, tag};
 
 /// `javax.management.ObjectName`, serial version 1.1: its class, no fields, and custom data that is
@@ -42,18 +43,15 @@ pub fn push_null(to: &mut Vec<u8>) {
 
 /// A string.
 pub fn push_string(text: &str, to: &mut Vec<u8>) {
-    let from = to.len();
-    to.extend([tag::STRING, 0, 0]);
-    encode(text, to);
-    let bytes = to.len() - from - 3;
-    if let Ok(bytes) = u16::try_from(bytes) {
-        to[from + 1..from + 3].copy_from_slice(&bytes.to_be_bytes());
+    let bytes = mutf8::encode(text);
+    if let Ok(length) = u16::try_from(bytes.len()) {
+        to.push(tag::STRING);
+        to.extend(length.to_be_bytes());
     } else {
-        to.truncate(from);
         to.push(tag::LONGSTRING);
-        to.extend((bytes as u64).to_be_bytes());
-        encode(text, to);
+        to.extend((bytes.len() as u64).to_be_bytes());
     }
+    to.extend_from_slice(&bytes);
 }
 
 /// A `javax.management.ObjectName`.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use exposition::NativeHistogram;
-use exposition::labels::{is_metric_name, pairs};
+use exposition::labels::pairs;
 
 use super::cell::{Cell, CellKind};
 use super::families::Family;
@@ -317,7 +317,7 @@ impl SavedSeries {
     /// Says which part of the series is invalid.
     pub fn check(&self) -> Result<(), InvalidSeries> {
         require(
-            is_metric_name(&self.name),
+            metrics_text::is_plain_name(&self.name),
             "the name of the metric is invalid",
         )?;
         match &self.value {

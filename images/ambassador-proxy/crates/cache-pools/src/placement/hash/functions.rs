@@ -11,10 +11,7 @@ pub(super) const FNV_64_BASIS_LOW: u32 = 0x8422_2325;
 /// The low 32 bits of 0x100000001b3, the 64-bit constant.
 pub(super) const FNV_64_PRIME_LOW: u32 = 0x1b3;
 
-/// The polynomial of IEEE 802.3, with its bits in reversed order.
-const CRC32_POLYNOMIAL: u32 = 0xedb8_8320;
 const CRC16_POLYNOMIAL: u16 = 0x1021;
-static CRC32_TABLE: [u32; 256] = crc32_table();
 pub(crate) static CRC16_TABLE: [u16; 256] = crc16_table();
 
 /// Calculates four points on the ring of `ketama` from a text. They are the four little-endian words of its MD5 digest.
@@ -80,13 +77,6 @@ pub fn crc16(key: &[u8]) -> u32 {
     key.iter().fold(0, |crc: u32, &byte| {
         let index = ((crc >> 8) ^ u32::from(byte)) & 0xff;
         (crc << 8) ^ u32::from(CRC16_TABLE[index as usize])
-    })
-}
-
-#[inline]
-pub(super) fn crc32a(key: &[u8]) -> u32 {
-    !key.iter().fold(u32::MAX, |crc, &byte| {
-        (crc >> 8) ^ CRC32_TABLE[((crc ^ u32::from(byte)) & 0xff) as usize]
     })
 }
 
@@ -200,26 +190,6 @@ fn jenkins_final(mut a: u32, mut b: u32, mut c: u32) -> u32 {
     a = (a ^ c).wrapping_sub(c.rotate_left(4));
     b = (b ^ a).wrapping_sub(a.rotate_left(14));
     (c ^ b).wrapping_sub(b.rotate_left(24))
-}
-
-const fn crc32_table() -> [u32; 256] {
-    let mut table = [0; 256];
-    let mut index = 0;
-    while index < 256 {
-        let mut crc = index as u32;
-        let mut bit = 0;
-        while bit < 8 {
-            crc = if crc & 1 == 1 {
-                (crc >> 1) ^ CRC32_POLYNOMIAL
-            } else {
-                crc >> 1
-            };
-            bit += 1;
-        }
-        table[index] = crc;
-        index += 1;
-    }
-    table
 }
 
 const fn crc16_table() -> [u16; 256] {

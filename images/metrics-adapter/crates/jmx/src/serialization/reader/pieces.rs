@@ -2,8 +2,10 @@
 
 use std::io::Read;
 
+use simd_cesu8::mutf8;
+
 use super::super::graph::{Handle, Node, Span};
-use super::super::{JavaError, Problem, tag, text};
+use super::super::{JavaError, Problem, tag};
 use super::{FIRST_HANDLE, NESTED_MAX, Reader};
 
 impl<R: Read> Reader<'_, R> {
@@ -29,13 +31,7 @@ impl<R: Read> Reader<'_, R> {
 
     pub(super) fn short_text(&mut self) -> Result<Span, JavaError> {
         let count = self.input.u16()?;
-        let from = self.graph.text.len() as u32;
-        let bytes = self.input.short(count)?;
-        if !text::decode(bytes, &mut self.graph.text) {
-            return self.fail(Problem::Structure("a string is not valid (modified) UTF-8"));
-        }
-        let to = self.graph.text.len() as u32;
-        Ok(Span { from, to })
+        Ok(append_text(self.input.short(count)?, &mut self.graph.text))
     }
 
     pub(super) fn long_text(&mut self) -> Result<Span, JavaError> {
@@ -46,12 +42,7 @@ impl<R: Read> Reader<'_, R> {
         };
         let mut bytes = Vec::new();
         self.input.append(count, &mut bytes)?;
-        let from = self.graph.text.len() as u32;
-        if !text::decode(&bytes, &mut self.graph.text) {
-            return self.fail(Problem::Structure("a string is not valid (modified) UTF-8"));
-        }
-        let to = self.graph.text.len() as u32;
-        Ok(Span { from, to })
+        Ok(append_text(&bytes, &mut self.graph.text))
     }
 
     pub(super) fn bytes(&mut self, count: u32) -> Result<Span, JavaError> {
@@ -95,4 +86,12 @@ impl<R: Read> Reader<'_, R> {
     pub(super) fn fail<T>(&self, problem: Problem) -> Result<T, JavaError> {
         Err(self.input.error(problem))
     }
+}
+
+/// Appends a string in Java's modified UTF-8. Half a surrogate pair, which Java allows, becomes U+FFFD.
+fn append_text(bytes: &[u8], text: &mut String) -> Span {
+    let from = text.len() as u32;
+    text.push_str(&mutf8::decode_lossy(bytes));
+    let to = text.len() as u32;
+    Span { from, to }
 }
