@@ -235,7 +235,7 @@ impl StateStore {
                 let error = format!("{error:#}");
                 tracing::error!(target: "management", file, error, "saving the state failed; the previous file stays");
                 self.saves_failed.fetch_add(1, Ordering::Relaxed);
-                let place = file.map(|file| format!(" in {file}")).unwrap_or_default();
+                let place = file.map_or_default(|file| format!(" in {file}"));
                 let detail = format!("saving the state{place} failed: {error}");
                 status.error = Some(detail.clone());
                 Err(Problem::internal(detail))

@@ -106,8 +106,7 @@ fn flag_rows(command: &Command) -> Vec<Vec<String>> {
             let long = arg.get_long().unwrap_or_default();
             let short = arg
                 .get_short()
-                .map(|short| format!("`-{short}`, "))
-                .unwrap_or_default();
+                .map_or_default(|short| format!("`-{short}`, "));
             let value = match (arg.get_action().takes_values(), arg.get_value_names()) {
                 (true, Some([name, ..])) => format!(" {name}"),
                 (true, _) => format!(" {}", arg.get_id().as_str().to_uppercase()),
@@ -123,7 +122,7 @@ fn flag_rows(command: &Command) -> Vec<Vec<String>> {
             } else {
                 String::new()
             };
-            let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+            let help = arg.get_help().map_or_default(ToString::to_string);
             vec![format!("{short}`--{long}{value}`"), default, help]
         })
         .collect()

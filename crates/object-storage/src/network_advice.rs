@@ -16,7 +16,7 @@ impl NetworkAdvice {
         let is_set = |name: &str| config.environment.contains_key(name);
         let advice = |usual: &[&str], own: &str, purpose: &str| {
             let ignored = usual.iter().find(|name| is_set(name) && !is_set(own));
-            ignored.map_or_else(String::new, |ignored| {
+            ignored.map_or_default(|ignored| {
                 format!("; {ignored} is ignored, so set {own} if the store needs {purpose}")
             })
         };

@@ -348,7 +348,7 @@ impl Service {
             let cause = std::error::Error::source(&error);
             match cause.and_then(|cause| cause.downcast_ref::<NoCredentials>()) {
                 Some(refusal) => missing(refusal.reason.clone()),
-                None => missing(cause.map(ToString::to_string).unwrap_or_default()),
+                None => missing(cause.map_or_default(ToString::to_string)),
             }
         })
     }

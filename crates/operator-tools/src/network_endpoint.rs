@@ -46,7 +46,7 @@ impl NetworkEndpoint {
 
     pub(crate) fn add_metrics(&self, all: &mut Families) {
         let source = self.source.lock().clone();
-        let traffic = source.map(|source| source.snapshot()).unwrap_or_default();
+        let traffic = source.map_or_default(|source| source.snapshot());
         add_traffic(&traffic, all);
     }
 }

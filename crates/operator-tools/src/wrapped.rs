@@ -27,8 +27,6 @@ impl WrappedProgram {
 
     /// The processes of the program. This reads many files.
     pub(crate) fn processes(&self) -> Vec<u32> {
-        self.get()
-            .map(|program| program.processes())
-            .unwrap_or_default()
+        self.get().map_or_default(|program| program.processes())
     }
 }

@@ -214,8 +214,7 @@ impl LoadError {
 fn redacted(error: &clap::Error) -> String {
     let flag = error
         .get(ContextKind::InvalidArg)
-        .map(ToString::to_string)
-        .unwrap_or_default();
+        .map_or_default(ToString::to_string);
     let name = flag.split([' ', '=']).next().unwrap_or_default();
     let secret = secret_name(name);
     let mut message = error.render().to_string();

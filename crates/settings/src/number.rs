@@ -32,7 +32,7 @@ pub(crate) fn within(text: &str, range: RangeInclusive<usize>) -> Result<usize, 
 
 fn scientific(text: &str) -> Option<i128> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-    let exponent = exponent.strip_prefix('+').unwrap_or(exponent);
+    let exponent = exponent.trim_prefix('+');
     let exponent: usize = exponent.parse().ok()?;
     if exponent > EXPONENT_MAX {
         return None;

@@ -112,7 +112,7 @@ impl Node {
         if text.len() as u64 > FILE_BYTES_MAX {
             return Err(too_long(file, text.len() as u64));
         }
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let text = text.trim_prefix('\u{feff}');
         // Otherwise the parser would buffer comments, and limit their number.
         let options = granit_parser::options! { emit_comments: false };
         let events = Parser::new_from_str_with_options(text, options);
@@ -171,7 +171,7 @@ impl Value {
 pub fn integer(text: &str) -> Option<i128> {
     let (sign, digits) = match text.strip_prefix('-') {
         Some(digits) => (-1, digits),
-        None => (1, text.strip_prefix('+').unwrap_or(text)),
+        None => (1, text.trim_prefix('+')),
     };
     let radix = [("0x", 16), ("0o", 8), ("0b", 2)];
     let radix = radix

@@ -37,7 +37,7 @@ pub fn describe_error(message: String) -> String {
     let (name, mut after) =
         after.split_at(after.bytes().take_while(u8::is_ascii_alphanumeric).count());
     for _ in 0..depth {
-        after = after.strip_prefix(')').unwrap_or(after);
+        after = after.trim_prefix(')');
     }
     format!("{before}{}{after}", meaning(name))
 }

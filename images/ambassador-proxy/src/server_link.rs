@@ -229,7 +229,7 @@ impl ServerLink {
         } else {
             warn!(server = %self.label, pool, reason, "server is failing; its requests get errors until it recovers");
         }
-        let mut tls_failures = failing.take().map(|it| it.tls_failures).unwrap_or_default();
+        let mut tls_failures = failing.take().map_or_default(|it| it.tls_failures);
         tls_failures.extend(tls_failure);
         *failing = Some(Failing {
             error: error.clone(),
@@ -284,7 +284,7 @@ impl ServerHooks for ServerLink {
         self.requests.record(
             Setback::Failed,
             "replied with an error",
-            &String::from_utf8_lossy(reply.strip_prefix(b"-").unwrap_or(reply).trim_ascii_end()),
+            &String::from_utf8_lossy(reply.trim_prefix(b"-").trim_ascii_end()),
             remedy,
         );
     }

@@ -32,7 +32,7 @@ impl PoolSource {
 
         let mut kept = previous
             .filter(|old| has_same_seeds(&old.configured, &conf))
-            .map_or_else(Vec::new, |old| old.discoveries.to_vec());
+            .map_or_default(|old| old.discoveries.to_vec());
         let discovery_of = |name| match kept
             .iter()
             .position(|it| it.primary_name.as_deref() == name)

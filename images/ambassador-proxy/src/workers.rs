@@ -309,10 +309,7 @@ impl Workers {
             let old = state.pools.iter().find(|old| old.conf.name == *name);
             let mut pool = ServedPool::new(source, old, workers);
             if let Some(listeners) = listeners {
-                pool.bound_addresses = listeners
-                    .first()
-                    .map(Listener::addresses)
-                    .unwrap_or_default();
+                pool.bound_addresses = listeners.first().map_or_default(Listener::addresses);
             }
             new_pools.push(pool);
         }
@@ -373,10 +370,7 @@ impl Workers {
         let mut per_worker: Vec<Vec<Listener>> = self.handles.iter().map(|_| Vec::new()).collect();
         for pool in &mut state.pools {
             let listeners = self.bind_pool(&pool.conf, AddressUse::New)?;
-            pool.bound_addresses = listeners
-                .first()
-                .map(Listener::addresses)
-                .unwrap_or_default();
+            pool.bound_addresses = listeners.first().map_or_default(Listener::addresses);
             for (worker, listener) in per_worker.iter_mut().zip(listeners) {
                 worker.push(listener);
             }
@@ -450,15 +444,11 @@ impl ServedPool {
         ServedPool {
             source,
             conf: Arc::new(conf),
-            bound_addresses: previous
-                .map(|previous| previous.bound_addresses.clone())
-                .unwrap_or_default(),
+            bound_addresses: previous.map_or_default(|previous| previous.bound_addresses.clone()),
             health: Arc::new(health),
             links,
             counters,
-            latency: previous
-                .map(|pool| pool.latency.clone())
-                .unwrap_or_default(),
+            latency: previous.map_or_default(|pool| pool.latency.clone()),
         }
     }
 

@@ -232,7 +232,7 @@ impl Config {
             grace: Some(Grace::of(&loaded.shared)),
             other_stop_signals: other_stop_signals(args, &plain.target),
             pre_drain: named_pre_drain(&loaded.shared),
-            stop: args.stop.clone().map(|it| it.0).unwrap_or_default(),
+            stop: args.stop.clone().map_or_default(|it| it.0),
             exit_map: args.exit_map.clone(),
             restart: args.restart,
             ..plain

@@ -44,7 +44,7 @@ pub(crate) struct Received {
 /// Reads `TERM`, `sigterm`, `15` or `RTMIN+3`.
 pub(crate) fn parse(text: &str) -> Result<Signal, InvalidValue> {
     let upper = text.trim().to_ascii_uppercase();
-    let name = upper.strip_prefix("SIG").unwrap_or(&upper);
+    let name = upper.trim_prefix("SIG");
 
     let number = if let Some(rest) = name.strip_prefix("RTMIN") {
         real_time_number(Signal::rt_min(), rest)

@@ -94,7 +94,7 @@ impl<'l> Entry<'l> {
 
     /// Reads `2026-12-22T07:00:00.123456789Z stdout F text`.
     fn parse_cri(line: &'l [u8]) -> Option<Self> {
-        let line = line.strip_suffix(b"\n").unwrap_or(line);
+        let line = line.trim_suffix(b"\n");
         let mut fields = line.splitn(4, |byte| *byte == b' ');
         let time = fields.next()?;
         let has_time = time.first().is_some_and(u8::is_ascii_digit) && time.get(10) == Some(&b'T');

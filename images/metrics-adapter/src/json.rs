@@ -208,7 +208,7 @@ pub fn numbers(
 /// words, but Hadoop, and programs in Python and JavaScript, write them.
 pub(crate) fn sanitize(document: &[u8]) -> (Cow<'_, [u8]>, u64) {
     // Programs on Windows write a byte-order mark, which RFC 8259 allows readers to ignore.
-    let document = document.strip_prefix(b"\xef\xbb\xbf").unwrap_or(document);
+    let document = document.trim_prefix(b"\xef\xbb\xbf");
     let mut sanitized = Cow::Borrowed(document);
     let mut at = 0;
     let mut count = 0;

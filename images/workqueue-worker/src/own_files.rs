@@ -64,7 +64,7 @@ fn is_state_dir(dir: &Path) -> bool {
 }
 
 fn is_entry_of_queues_dir(name: &str) -> bool {
-    name == STORE_ID_FILE || is_hash(name.strip_suffix(ADOPTED_SUFFIX).unwrap_or(name))
+    name == STORE_ID_FILE || is_hash(name.trim_suffix(ADOPTED_SUFFIX))
 }
 
 /// Whether this is the name of an output that a worker is copying: `.ITEM.EPOCH.WORKER.part`.

@@ -154,7 +154,7 @@ impl Members {
             it.member.admin != member.admin || it.state != State::Left(Departure::Shutdown)
         });
 
-        let crashes = earlier_run.map(|it| it.crashes).unwrap_or_default();
+        let crashes = earlier_run.map_or_default(|it| it.crashes);
         self.insert(Entry {
             member,
             program,

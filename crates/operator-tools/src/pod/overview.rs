@@ -212,10 +212,7 @@ fn describe(image: String, admin: SocketAddr, service: Result<Service, Unreadabl
 
 fn describe_absent(member: &Member, absence: Absence) -> Process {
     Process {
-        admin: member
-            .admin
-            .map(|admin| admin.to_string())
-            .unwrap_or_default(),
+        admin: member.admin.map_or_default(|admin| admin.to_string()),
         ..not_running(
             &member.image,
             absence.cause(),

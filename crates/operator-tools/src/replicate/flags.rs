@@ -99,7 +99,7 @@ impl Flags {
                 let socket = self.api.as_deref().unwrap_or(DOCKER_SOCKET);
                 Some(Executor::Docker {
                     container: target.to_owned(),
-                    socket: socket.strip_prefix("unix://").unwrap_or(socket).into(),
+                    socket: socket.trim_prefix("unix://").into(),
                 })
             }
             "kubernetes" => kubernetes(target, self.api.unwrap_or_else(|| server_of_pod(env))),

@@ -177,8 +177,7 @@ pub(crate) struct ProfileArgs {
 }
 
 fn seconds(text: &str) -> anyhow::Result<f64> {
-    text.strip_suffix('s')
-        .unwrap_or(text)
+    text.trim_suffix('s')
         .parse()
         .ok()
         .filter(|seconds| (0.001..=SECONDS_MAX).contains(seconds))

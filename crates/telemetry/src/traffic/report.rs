@@ -55,10 +55,8 @@ pub struct HostCounters {
 /// Reads the counters of the image, and the connections of this process and of `other_processes`.
 #[must_use]
 pub fn report(source: Option<&dyn TrafficSource>, other_processes: &[u32]) -> NetworkReport {
-    let traffic = source.map(TrafficSource::snapshot).unwrap_or_default();
-    let resolved = source
-        .map(TrafficSource::resolved_addresses)
-        .unwrap_or_default();
+    let traffic = source.map_or_default(TrafficSource::snapshot);
+    let resolved = source.map_or_default(TrafficSource::resolved_addresses);
     let groups = tcp::groups(other_processes);
     let tcp_error = groups.as_ref().err().map(|error| {
         format!("the kernel does not report round-trip times and retransmissions: {error}")

@@ -104,7 +104,7 @@ fn add_password_fallbacks(pool: &ServedPool, facts: &mut Facts) {
         ("server_password_file", &access.login),
         ("sentinel_password_file", &access.sentinel_login),
     ] {
-        let addresses = login.as_ref().map(Login::fallbacks).unwrap_or_default();
+        let addresses = login.as_ref().map_or_default(Login::fallbacks);
         if addresses.is_empty() {
             continue;
         }

@@ -119,7 +119,7 @@ impl Server {
                         otherwise set `server_password_file` in a configuration file",
             );
         }
-        let authority = rest.strip_suffix('/').unwrap_or(rest);
+        let authority = rest.trim_suffix('/');
         if authority.contains(['/', '?', '#']) {
             return Err(
                 "a URL without path and query; with one Redis server, give the database to the client, and \

@@ -23,7 +23,7 @@ pub(super) async fn find(
     source: &PoolSource,
     known: Option<&Topology>,
 ) -> Result<Topology, ServerError> {
-    let mut nodes = known.map(|known| known.nodes.clone()).unwrap_or_default();
+    let mut nodes = known.map_or_default(|known| known.nodes.clone());
     for server in &source.configured.servers {
         if !nodes.contains(&server.address) {
             nodes.push(server.address.clone());

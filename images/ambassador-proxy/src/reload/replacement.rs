@@ -129,11 +129,7 @@ async fn check_servers(
 
 /// Whether two addresses are equal, or resolve to the same one.
 fn is_same_server(first: &Address, second: &Address) -> bool {
-    let resolved = |address: &Address| {
-        name_of(address)
-            .map(|name| name.addresses())
-            .unwrap_or_default()
-    };
+    let resolved = |address: &Address| name_of(address).map_or_default(|name| name.addresses());
     first == second
         || resolved(first)
             .iter()

@@ -454,10 +454,7 @@ impl Comparison {
         let ours = parse_pools(&file, text);
         let verdicts = (ours.is_ok(), output.status.success());
         if verdicts != (matches!(by, Both | Ours), matches!(by, Both | Theirs)) {
-            let why = ours
-                .err()
-                .map(|error| error.to_string())
-                .unwrap_or_default();
+            let why = ours.err().map_or_default(|error| error.to_string());
             let theirs = String::from_utf8_lossy(&output.stderr);
             self.surprises.push(format!(
                 "{what}: (ours, nutcracker's) = {verdicts:?}\n{text}{why}\n{theirs}",

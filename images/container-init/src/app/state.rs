@@ -78,7 +78,7 @@ impl State {
     /// Adds what an operator must know about the state to `ctl status`.
     pub(super) fn describe(&self, facts: &mut Facts) {
         self.failure.describe(facts);
-        let refused_files = self.save_dir().map(kept::refused).unwrap_or_default();
+        let refused_files = self.save_dir().map_or_default(kept::refused);
         self.refusals.lock().describe(&refused_files, facts);
         if self.context.args.restore.is_some() && self.progress.lock().origin == Origin::Unknown {
             let reason = "not restored, because the program started long before this sidecar";

@@ -22,7 +22,7 @@ impl LineBuffer {
             if after.is_empty() {
                 return;
             }
-            chunk = after.strip_prefix(b"\n").unwrap_or(after);
+            chunk = after.trim_prefix(b"\n");
             self.finish(&mut pass_on);
         }
 

@@ -165,11 +165,7 @@ impl Etcd {
         match timeout(SYNC_TIMEOUT, receiver.wait_for(|is_synced| *is_synced)).await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(Failure::NoQuorum(
-                self.client
-                    .health()
-                    .err()
-                    .map(|reason| reason.0)
-                    .unwrap_or_default(),
+                self.client.health().err().map_or_default(|reason| reason.0),
             )),
         }
     }

@@ -220,7 +220,7 @@ pub(super) fn on_lost(
 }
 
 fn signal(flags: &Flags<'_>, name: &str) -> Result<Action, ConfigError> {
-    let short_name = name.strip_prefix("SIG").unwrap_or(name);
+    let short_name = name.trim_prefix("SIG");
     let Some((_, signal)) = SIGNALS.iter().find(|(known, _)| *known == short_name) else {
         let known_names = SIGNALS.map(|(known, _)| known).join(", ");
         let expected = format!("one of the signals {known_names}");

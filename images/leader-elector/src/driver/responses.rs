@@ -53,7 +53,7 @@ impl Responses {
         if is_follower {
             let leader = known.hellos.get(&status.leader);
             let log = leader.and_then(|hello| hello.log.as_ref());
-            return log.map(|it| it.silent.clone()).unwrap_or_default();
+            return log.map_or_default(|it| it.silent.clone());
         }
 
         let is_awaited =

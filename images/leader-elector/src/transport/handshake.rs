@@ -216,7 +216,7 @@ pub(super) async fn open(
     let acceptor_key = key(b"acceptor sends");
 
     if role == Role::Dialer {
-        let mut bytes = dialer_proof.map_or_else(Vec::new, |proof| finish(proof).to_vec());
+        let mut bytes = dialer_proof.map_or_default(|proof| finish(proof).to_vec());
         append_hello(&dialer_key, own, 0, &mut bytes);
         send(stream, &bytes).await?;
         verify(stream, acceptor_proof).await?;
@@ -228,7 +228,7 @@ pub(super) async fn open(
     verify(stream, dialer_proof).await?;
     let verifier = PacketVerifier::new(dialer_key);
     let session = hello(stream, process, acceptor_key, verifier).await?;
-    let mut bytes = acceptor_proof.map_or_else(Vec::new, |proof| finish(proof).to_vec());
+    let mut bytes = acceptor_proof.map_or_default(|proof| finish(proof).to_vec());
     append_hello(&session.key, own, 0, &mut bytes);
     send(stream, &bytes).await?;
     check_group_names(own, &session.hello)?;

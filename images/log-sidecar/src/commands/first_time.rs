@@ -55,10 +55,7 @@ pub(super) fn describe(
     let mut times = LineTimes::described(TimeFormat::Auto, &zone, description);
     times.begin_part(&text[..length], written)?;
     let time = times.last().ok_or(NoTimestamp::Unmatched)?;
-    let alternative = times
-        .alternative()
-        .map(|it| format!(" or {it}"))
-        .unwrap_or_default();
+    let alternative = times.alternative().map_or_default(|it| format!(" or {it}"));
     Ok(Some(format!(
         "{} in {}, which is {time}{alternative}",
         zone.to_datetime(time).strftime("%F %T"),

@@ -311,7 +311,7 @@ impl Disk for Local {
 
     fn take_missed(&self) -> Vec<PathBuf> {
         let watch = self.writer_watch.as_ref();
-        let departures = watch.map_or_else(Vec::new, |watch| watch.take_departures());
+        let departures = watch.map_or_default(|watch| watch.take_departures());
         // Nothing tells whether a vanished file with another name was a log or a temporary file.
         missed::logs(departures, |path| {
             self.is_log(path) && (is_named_like_log(path) || !self.must_be_text(path))
@@ -369,7 +369,7 @@ impl Disk for Local {
 
     fn take_still_open(&self) -> Vec<PathBuf> {
         let watch = self.writer_watch.as_ref();
-        watch.map_or_else(Vec::new, |watch| watch.take_still_open())
+        watch.map_or_default(|watch| watch.take_still_open())
     }
 
     fn neighbours(&self, path: &Path) -> Vec<Neighbour> {

@@ -79,14 +79,14 @@ impl WriterWatch {
     pub(super) fn take_departures(&self) -> Vec<Departure> {
         self.openings
             .as_ref()
-            .map_or_else(Vec::new, |it| it.lock().take_departures())
+            .map_or_default(|it| it.lock().take_departures())
     }
 
     /// See [`tailing::disk::Disk::take_still_open`].
     pub(super) fn take_still_open(&self) -> Vec<PathBuf> {
         self.openings
             .as_ref()
-            .map_or_else(Vec::new, |it| it.lock().take_still_open())
+            .map_or_default(|it| it.lock().take_still_open())
     }
 
     /// Begins to observe a file that this process has just opened at `path`.

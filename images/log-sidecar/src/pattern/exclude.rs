@@ -116,7 +116,7 @@ impl Exclude {
         }
 
         let text = text.trim_end_matches('/');
-        let text = text.strip_suffix("/**").unwrap_or(text);
+        let text = text.trim_suffix("/**");
         if !text.contains('/') {
             self.rules.push(Rule::Name(expression(text)?));
             return Ok(());
@@ -167,7 +167,7 @@ impl Exclude {
     }
 
     fn has_name(&self, base: &Path, path: &Path, captures: &Captures) -> bool {
-        let relative_path = path.strip_prefix(base).unwrap_or(path).as_os_str();
+        let relative_path = path.trim_prefix(base).as_os_str();
         let name = path.file_name().unwrap_or_default().as_bytes();
         let owners = self.owners(path);
         let known: Vec<(&str, &String)> = captures

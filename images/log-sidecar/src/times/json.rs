@@ -56,7 +56,7 @@ pub(super) fn time(line: &[u8]) -> serde_json::Result<Option<JsonTime>> {
 
 /// Whether the beginning of a line ends with the name of a top-level member that no later member can outrank.
 pub(super) fn ends_with_usual_name(beginning: &[u8]) -> bool {
-    let beginning = beginning.strip_suffix(b"\"").unwrap_or(beginning);
+    let beginning = beginning.trim_suffix(b"\"");
     let Some(beginning) = beginning.trim_ascii_end().strip_suffix(b"\":") else {
         return false;
     };

@@ -114,7 +114,7 @@ fn read(text: &str) -> Option<TimeArg> {
     {
         return Some(TimeArg::Stamp(stamp));
     }
-    if let Ok(seconds) = text.strip_prefix('@').unwrap_or(text).parse() {
+    if let Ok(seconds) = text.trim_prefix('@').parse() {
         return from_epoch(seconds).map(TimeArg::Epoch);
     }
 
@@ -130,8 +130,8 @@ fn read_span(text: &str) -> Option<Span> {
     if let Some(future) = text.strip_prefix('+') {
         return Some(-read_length(future)?);
     }
-    let past = text.strip_prefix('-').unwrap_or(text);
-    read_length(past.strip_suffix("ago").unwrap_or(past).trim_end())
+    let past = text.trim_prefix('-');
+    read_length(past.trim_suffix("ago").trim_end())
 }
 
 fn read_length(text: &str) -> Option<Span> {

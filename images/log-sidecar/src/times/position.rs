@@ -97,7 +97,7 @@ pub(super) fn is_plainly_usual(before: &[u8], is_common_format: bool) -> bool {
     if LINE_START.is_match(before) {
         return true;
     }
-    let before = before.strip_suffix(b"\"").unwrap_or(before);
+    let before = before.trim_suffix(b"\"");
     let name = before.rsplit(|byte| *byte == b' ').next();
     matches!(name, Some(b"ts=" | b"time=")) && memchr(b'"', before).is_none()
 }
@@ -113,7 +113,7 @@ pub(super) fn of_event(stamp: &Stamp, line: &[u8]) -> Option<Position> {
 
 /// Whether a quotation is open at the end of the text. A quote at the very end only encloses the timestamp.
 fn ends_in_quoted_text(text: &[u8]) -> bool {
-    let text = text.strip_suffix(b"\"").unwrap_or(text);
+    let text = text.trim_suffix(b"\"");
     let parts = text.split(|byte| *byte == b'"').count();
     parts.is_multiple_of(2)
 }

@@ -217,7 +217,7 @@ fn usual_offset(name: &[u8]) -> Option<Offset> {
 
 /// Whether the text after a time may be a part of the timestamp: a zone, an offset or the half of the day.
 pub(super) fn may_continue_with(text: &[u8]) -> bool {
-    let text = text.strip_prefix(b" ").unwrap_or(text);
+    let text = text.trim_prefix(b" ");
     match text {
         [b'+' | b'-', b'0'..=b'9', ..]
         | [b'A' | b'a' | b'P' | b'p', b'M' | b'm', ..]

@@ -56,8 +56,7 @@ pub(super) fn describe(app: &AppState, push_addresses: Option<&Value>) -> Value 
     let counters = app
         .ingest
         .as_ref()
-        .map(|ingest| ingest.counters())
-        .unwrap_or_default();
+        .map_or_default(|ingest| ingest.counters());
     let pushed = counters.listeners.iter().map(|it| {
         let protocol = it.protocol.as_str();
         let transport = it.transport.as_str();

@@ -95,9 +95,7 @@ impl PulledConfig {
     /// The input for one of our processes in the pod. A process that has never run has no address.
     pub(crate) fn sidecar(name: String, admin: Option<SocketAddr>) -> Self {
         let remote = Remote {
-            url: admin
-                .map(|admin| format!("http://{admin}/metrics"))
-                .unwrap_or_default(),
+            url: admin.map_or_default(|admin| format!("http://{admin}/metrics")),
             credentials: None,
             headers: Vec::new(),
             tls: None,

@@ -158,7 +158,7 @@ impl Core {
     /// Processes a line without its line feed. A carriage return at the end is ignored.
     #[inline]
     pub fn line(&mut self, registry: &mut Registry, line: &[u8], now: MonotonicSecs) {
-        let line = line.strip_suffix(b"\r").unwrap_or(line);
+        let line = line.trim_suffix(b"\r");
         if line.is_empty() {
             return;
         }

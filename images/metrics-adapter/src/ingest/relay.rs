@@ -75,7 +75,7 @@ impl Relay {
         );
         let links = &mut self.links;
         for line in bytes.split(|&byte| byte == b'\n') {
-            let line = line.strip_suffix(b"\r").unwrap_or(line);
+            let line = line.trim_suffix(b"\r");
             if line.is_empty() {
                 continue;
             }

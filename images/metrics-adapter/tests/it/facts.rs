@@ -82,7 +82,7 @@ fn compare(name: &str, ours: &dyn Fn(&str) -> Samples, original: Option<&dyn Fn(
 fn samples(page: &str) -> Samples {
     let lines = page
         .lines()
-        .map(|line| line.strip_prefix("# TYPE ").unwrap_or(line))
+        .map(|line| line.trim_prefix("# TYPE "))
         .filter(|line| !line.starts_with('#'))
         .filter(|line| !HIDDEN.iter().any(|hidden| line.starts_with(hidden)))
         .map(|line| {

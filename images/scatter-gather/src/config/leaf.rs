@@ -133,11 +133,7 @@ impl Leaf {
                 keys.header_files,
                 shards,
             )?,
-            partial: keys
-                .partial
-                .map(pointers)
-                .map(PartialMarks::At)
-                .unwrap_or_default(),
+            partial: keys.partial.map(pointers).map_or_default(PartialMarks::At),
         })
     }
 }

@@ -314,13 +314,13 @@ fn topk(keys: TopKKeys, options: &Field<'_>) -> Result<TopK, ConfigError> {
     mark_texts(&mut [&mut by], keys.text, options)?;
 
     Ok(TopK {
-        at: keys.at.map(|at| at.0).unwrap_or_default(),
+        at: keys.at.map_or_default(|at| at.0),
         by,
         n: keys.n.0,
         offset: keys.offset.0,
         unique: keys.unique.map(|pointer| pointer.0),
         page: keys.page.map(|keys| page(keys, options)).transpose()?,
-        total: keys.total.map(|total| total.0).unwrap_or_default(),
+        total: keys.total.map_or_default(|total| total.0),
     })
 }
 

@@ -265,7 +265,7 @@ impl Route {
             policy: Policy { needs, required },
             relax: keys.relax.map(|share| share.0),
             split: keys.split.map(|pointer| pointer.0),
-            hedge: keys.hedge.map(hedge).unwrap_or_default(),
+            hedge: keys.hedge.map_or_default(hedge),
             canary: keys.canary.map(|time| time.0),
             idempotent: keys.idempotent,
             cors: origins.into_iter().map(|origin| origin.0).collect(),
@@ -294,7 +294,7 @@ fn origin(text: &str) -> Option<String> {
     if text == ANY_ORIGIN {
         return Some(text.to_owned());
     }
-    let text = text.strip_suffix('/').unwrap_or(text);
+    let text = text.trim_suffix('/');
     let (scheme, host) = text.split_once("://")?;
     let is_origin = ["http", "https"].contains(&scheme)
         && !host.is_empty()

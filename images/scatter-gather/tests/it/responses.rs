@@ -15,7 +15,7 @@ fn parameter(request: &Request, name: &str) -> String {
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
     let mut values = pairs.filter(|(found, _)| *found == name);
     let last = values.next_back();
-    last.map(|(_, value)| value.to_owned()).unwrap_or_default()
+    last.map_or_default(|(_, value)| value.to_owned())
 }
 
 /// A leaf that responds for each shard with one of these bodies.

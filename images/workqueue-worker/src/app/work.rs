@@ -20,7 +20,7 @@ pub(super) struct Work {
 impl Drain for Work {
     fn load(&self) -> Load {
         let worker = self.worker.as_ref();
-        worker.map(|worker| worker.load()).unwrap_or_default()
+        worker.map_or_default(|worker| worker.load())
     }
 
     fn stop_accepting(&self) {

@@ -201,7 +201,7 @@ impl QueueCommand {
                 {
                     failed += 1;
                     if failed <= NAMED_FAILURES_MAX {
-                        let cause = item.attempts.last().map(with_last_line).unwrap_or_default();
+                        let cause = item.attempts.last().map_or_default(with_last_line);
                         explain(&format!(
                             "{} failed in stage {}: {cause}",
                             name_of(&item),

@@ -177,7 +177,7 @@ impl MemoryNote {
             .and_then(|(supervisor, _)| running.get(supervisor));
         let measured = pages_by_supervisor.keys();
         Self {
-            largest: largest.map(|item| item.id.clone()).unwrap_or_default(),
+            largest: largest.map_or_default(|item| item.id.clone()),
             measured: measured
                 .map(|supervisor| running[supervisor].id.clone())
                 .collect(),

@@ -111,8 +111,6 @@ impl FileContent {
     pub(crate) fn fingerprint(&self, path: &Path) -> String {
         let stamp = self.stamp;
         let digest = self.digest.or_else(|| Digest::read(path).ok());
-        digest.map_or_else(String::new, |digest| {
-            Fingerprint { stamp, digest }.to_string()
-        })
+        digest.map_or_default(|digest| Fingerprint { stamp, digest }.to_string())
     }
 }

@@ -292,13 +292,11 @@ impl Table {
 impl Row {
     /// The columns. They are not stored, because a map needs many times the memory of the text.
     pub(crate) fn meta(&self) -> Meta {
-        let line = self.text.strip_suffix('\n').unwrap_or(&self.text);
+        let line = self.text.trim_suffix('\n');
         match self.table.format {
             Format::Lines => Record::of_line(self.line, line).meta,
             Format::Csv => serde_json::from_str(line).unwrap_or_default(),
-            Format::JsonLines => Record::of_json(self.line, line)
-                .map(|it| it.meta)
-                .unwrap_or_default(),
+            Format::JsonLines => Record::of_json(self.line, line).map_or_default(|it| it.meta),
         }
     }
 

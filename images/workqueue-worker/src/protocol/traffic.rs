@@ -118,7 +118,7 @@ impl TrafficSource for QueueTraffic {
         vec![Traffic {
             kind: TrafficKind::Upstream,
             name: "queue".to_owned(),
-            address: peer.map(ToString::to_string).unwrap_or_default(),
+            address: peer.map_or_default(ToString::to_string),
             // The HTTP client does not expose how many idle connections it keeps.
             open: self.waiting.load(Relaxed),
             connections: self.connections.load(Relaxed),

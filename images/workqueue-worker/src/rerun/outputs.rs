@@ -81,8 +81,7 @@ impl OutputCheck {
     /// Names the examined outputs that differ from their records. Digests are cached in the directory `state`.
     pub(crate) async fn report(&self, queue: &impl Queue, state: Option<&Path>) -> Result<()> {
         let mut cache = state
-            .map(|state| DigestCache::load(state.join(side_files::OUTPUT_FINGERPRINTS)))
-            .unwrap_or_default();
+            .map_or_default(|state| DigestCache::load(state.join(side_files::OUTPUT_FINGERPRINTS)));
         let mut changed = BTreeSet::new();
         for touched in self.touched.chunks(IDS_MAX) {
             let files = touched.iter().map(|(path, _)| path.clone()).collect();

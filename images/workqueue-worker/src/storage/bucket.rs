@@ -130,7 +130,7 @@ impl Bucket {
     /// The objects that [`Bucket::files`] has left out because of their keys, each as its name and its URL.
     pub(crate) fn unusable_files(&self) -> Vec<(String, String)> {
         let describe = |key: String| {
-            let name = key.strip_prefix(self.prefix.as_ref()).unwrap_or(&key);
+            let name = key.trim_prefix(self.prefix.as_ref());
             let url = format!("{}/{}", self.root, key.escape_debug());
             (name.trim_start_matches('/').to_owned(), url)
         };

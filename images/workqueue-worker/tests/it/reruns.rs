@@ -87,7 +87,7 @@ impl Project {
     fn set(&mut self, name: &'static str, version: Option<usize>) {
         self.versions.remove(name);
         self.versions.extend(version.map(|it| (name, it)));
-        let text = version.map_or_else(String::new, |it| format!("{name} {it}\n"));
+        let text = version.map_or_default(|it| format!("{name} {it}\n"));
         let path = self.dir.path("in").join(name);
         match (self.kind, version) {
             (Kind::Files, None) => drop(fs::remove_file(path)),

@@ -251,7 +251,7 @@ fn log_line(line: &str) -> String {
     if let (1, Some(count)) = (fields.len(), fields.get("dropped")) {
         return format!("({count} lines are missing here, because they were read too slowly)");
     }
-    let mut take = |name| fields.remove(name).as_ref().map(plain).unwrap_or_default();
+    let mut take = |name| fields.remove(name).as_ref().map_or_default(plain);
     let head = format!(
         "{} {:>5} {}: {}",
         take("timestamp"),

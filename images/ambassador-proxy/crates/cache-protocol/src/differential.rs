@@ -295,7 +295,7 @@ fn number(bytes: &[u8]) -> Parsed<i64> {
         .iter()
         .position(|&byte| !(byte.is_ascii_digit() || byte == b'-'));
     let text = &bytes[..end.unwrap_or(bytes.len())];
-    let digits = text.strip_prefix(b"-").unwrap_or(text);
+    let digits = text.trim_prefix(b"-");
     if digits.contains(&b'-') || digits.len() > 18 || digits.len() > 1 && digits[0] == b'0' {
         return Err(WRONG);
     }

@@ -253,7 +253,7 @@ fn refused_body_bytes(length: &[u8]) -> usize {
 
 /// Reads a complete command line, with its end, and adds its keys to `keys`.
 fn parse(with_end: &[u8], keys: &mut Vec<Span>) -> Line {
-    let bare = with_end.strip_suffix(b"\n").unwrap_or(with_end);
+    let bare = with_end.trim_suffix(b"\n");
     let (line, bare_newline) = match bare.strip_suffix(b"\r") {
         Some(line) => (line, false),
         None => (bare, true),
@@ -404,7 +404,7 @@ fn read_single(parsed: &mut Line, mut tokens: Tokens<'_>, keys: &mut Vec<Span>, 
         return;
     };
     parsed.noreply = count > 0 && words[count - 1] == Some(b"noreply");
-    let is_number = |text: &[u8]| is_digits(text.strip_prefix(b"-").unwrap_or(text));
+    let is_number = |text: &[u8]| is_digits(text.trim_prefix(b"-"));
     parsed.strict_closes |= key.len() > KEY_BYTES_MAX
         || count - usize::from(parsed.noreply) != numbers
         || (numbers > 0 && !words[0].is_some_and(is_number));

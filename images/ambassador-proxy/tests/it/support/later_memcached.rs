@@ -44,8 +44,8 @@ fn serve(stream: &TcpStream, version: &str) {
         .read_until(b'\n', &mut line)
         .is_ok_and(|length| length > 0)
     {
-        let text = line.strip_suffix(b"\n").unwrap_or(&line);
-        let text = text.strip_suffix(b"\r").unwrap_or(text);
+        let text = line.trim_suffix(b"\n");
+        let text = text.trim_suffix(b"\r");
         let reply = match text {
             b"version" => format!("VERSION {version}\r\n").into_bytes(),
             _ => execute(text, &mut input, &mut values),

@@ -326,7 +326,7 @@ impl Keys {
 /// The end of the range of all keys with this prefix.
 fn end_of(prefix: &str) -> String {
     // The prefix ends with `/`, and `0` is the next character.
-    format!("{}0", prefix.strip_suffix('/').unwrap_or(prefix))
+    format!("{}0", prefix.trim_suffix('/'))
 }
 
 /// The condition that this revision has written a key. 0 stands for a missing key.

@@ -191,9 +191,7 @@ impl Shared {
         }
         let busy = state.faults.busy.filter(|_| status == 429);
         drop(state);
-        let retry = busy
-            .map(|after| format!("Retry-After: {after}\r\n"))
-            .unwrap_or_default();
+        let retry = busy.map_or_default(|after| format!("Retry-After: {after}\r\n"));
         respond(stream, status, &retry, response.to_string())
     }
 

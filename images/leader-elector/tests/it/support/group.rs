@@ -238,5 +238,5 @@ pub(crate) fn status_and_json(response: io::Result<http::Response>) -> JsonRespo
             serde_json::from_slice(&it.body).unwrap_or_default(),
         )
     };
-    response.map(whole).unwrap_or_default()
+    response.map_or_default(whole)
 }

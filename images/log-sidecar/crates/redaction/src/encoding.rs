@@ -156,8 +156,8 @@ impl Decoded {
     pub(crate) fn whole_characters(&self, range: Range<usize>) -> Range<usize> {
         let first = self.places.partition_point(|place| *place <= range.start) - 1;
         let end = self.places.partition_point(|place| *place < range.end);
-        let text = self.text.strip_suffix(b"\n").unwrap_or(&self.text);
-        let text = text.strip_suffix(b"\r").unwrap_or(text);
+        let text = self.text.trim_suffix(b"\n");
+        let text = text.trim_suffix(b"\r");
         self.place(first)..self.place(end.min(text.len()))
     }
 

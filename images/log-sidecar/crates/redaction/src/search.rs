@@ -113,7 +113,7 @@ impl Redaction {
             block_length = block_end.unwrap_or(line.len());
         }
 
-        let mark_length = line.len() - line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line).len();
+        let mark_length = line.len() - line.trim_prefix(BYTE_ORDER_MARK).len();
         let rest_start = block_length.max(mark_length);
         if rest_start < line.len() {
             let mut found = Vec::new();

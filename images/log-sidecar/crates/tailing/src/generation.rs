@@ -437,8 +437,7 @@ impl Generation {
         let compression = self
             .intent
             .as_ref()
-            .map(|intent| intent.compression)
-            .unwrap_or_default();
+            .map_or_default(|intent| intent.compression);
         format!(
             "{}/{:020}.{}",
             self.dir(),

@@ -449,7 +449,7 @@ pub(crate) fn append_trailer(
 
 /// Finds the text that [`append_trailer`] has added, in the last bytes of an object.
 pub(crate) fn trailer(end: &[u8]) -> Option<&[u8]> {
-    let end = end.strip_suffix(&GZIP_EMPTY).unwrap_or(end);
+    let end = end.trim_suffix(&GZIP_EMPTY);
     let end = end.strip_suffix(MARK)?;
     let (text, length) = end.split_last_chunk()?;
     let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;

@@ -192,7 +192,7 @@ fn memory_of(line: &[u8]) -> usize {
 
 /// A line that ends in CRLF is tried with and without the CR, so that both `x$` and `x\r$` match.
 fn matches(pattern: &Regex, line: &[u8]) -> bool {
-    let text = line.strip_suffix(b"\n").unwrap_or(line);
+    let text = line.trim_suffix(b"\n");
     // Only a pattern that spells the line break sees it. Otherwise `^$` and `\s$` would match every line.
     let names_line_break = || pattern.as_str().contains(r"\n");
     pattern.is_match(text)

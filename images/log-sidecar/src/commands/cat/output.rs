@@ -67,7 +67,7 @@ impl<'a, W: Write> LineOutput<'a, W> {
 
     /// Prints a line, which has its line break unless it is the last one of a file.
     pub(super) fn line(&mut self, line: &[u8], time: Timestamp) -> io::Result<()> {
-        let text = line.strip_suffix(b"\n").unwrap_or(line);
+        let text = line.trim_suffix(b"\n");
         let formatted = if self.request.is_json {
             self.members["line"] = json!(String::from_utf8_lossy(text));
             format!("{}\n", self.members).into_bytes()

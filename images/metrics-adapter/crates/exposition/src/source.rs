@@ -306,9 +306,7 @@ impl Family {
     }
 
     fn stem(&self) -> &str {
-        self.name
-            .strip_suffix(self.r#type.ending())
-            .unwrap_or(&self.name)
+        self.name.trim_suffix(self.r#type.ending())
     }
 
     /// The name of a part's series, in two pieces.

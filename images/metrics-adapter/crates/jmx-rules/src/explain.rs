@@ -56,9 +56,7 @@ impl Rules {
     ) -> Vec<Explanation> {
         let bean = Arc::new(BeanText::new(name));
         let custom = customizer(&self.customizers, name).map(|index| &self.customizers[index]);
-        let labels = custom
-            .map(|one| customizer_labels(one, attributes))
-            .unwrap_or_default();
+        let labels = custom.map_or_default(|one| customizer_labels(one, attributes));
         let extra = custom.map_or(&[][..], |one| &one.extra_metrics);
         let mut explanations = Vec::new();
         let engine = &mut self.engine;

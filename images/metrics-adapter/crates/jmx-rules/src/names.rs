@@ -58,7 +58,7 @@ pub(super) fn without_reserved_suffixes(name: &str) -> &str {
             if name == end {
                 return &name[1..];
             }
-            name = name.strip_suffix(end).unwrap_or(name);
+            name = name.trim_suffix(end);
         }
         if name == before {
             return name;

@@ -14,7 +14,7 @@ pub(super) fn java_double(text: &str) -> Option<f64> {
         "Infinity" => return Some(sign * f64::INFINITY),
         _ => {}
     }
-    let digits = rest.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(rest);
+    let digits = rest.trim_suffix(['d', 'D', 'f', 'F']);
     let plain =
         |byte: u8| byte.is_ascii_digit() || matches!(byte, b'.' | b'e' | b'E' | b'+' | b'-');
     if !digits.starts_with(|c: char| c.is_ascii_digit() || c == '.') || !digits.bytes().all(plain) {

@@ -48,10 +48,10 @@ impl<'a> TagReader<'a> {
         if list.is_empty() {
             return;
         }
-        for tag in list.strip_suffix(',').unwrap_or(list).split(',') {
+        for tag in list.trim_suffix(',').split(',') {
             // Some clients repeat the hash before every tag.
             let tag = if separator == ':' {
-                tag.strip_prefix('#').unwrap_or(tag)
+                tag.trim_prefix('#')
             } else {
                 tag
             };

@@ -81,7 +81,7 @@ impl Jdk {
         let version = release
             .lines()
             .find_map(|line| line.strip_prefix("JAVA_VERSION=\""))?;
-        let version = version.strip_prefix("1.").unwrap_or(version);
+        let version = version.trim_prefix("1.");
         let major = version
             .split(|it: char| !it.is_ascii_digit())
             .next()?

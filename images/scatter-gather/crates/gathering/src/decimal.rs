@@ -214,7 +214,7 @@ fn split_digits(text: &str) -> (&str, &str) {
 }
 
 fn parse_exponent(text: &str) -> Option<i64> {
-    let (digits, rest) = split_digits(text.strip_prefix(['+', '-']).unwrap_or(text));
+    let (digits, rest) = split_digits(text.trim_prefix(['+', '-']));
     if digits.is_empty() || !rest.is_empty() {
         return None;
     }
@@ -224,7 +224,7 @@ fn parse_exponent(text: &str) -> Option<i64> {
 
 /// The value of a text such as `NaN`, `+Inf` or `-Infinity`, as Prometheus and PostgreSQL send them.
 pub(crate) fn non_finite(text: &str) -> Option<f64> {
-    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let unsigned = text.trim_prefix(['+', '-']);
     let is_infinite =
         unsigned.eq_ignore_ascii_case("inf") || unsigned.eq_ignore_ascii_case("infinity");
     if is_infinite || text.eq_ignore_ascii_case("nan") {

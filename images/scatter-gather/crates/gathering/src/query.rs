@@ -35,8 +35,7 @@ pub fn joined<'q>(parts: impl IntoIterator<Item = &'q str>) -> String {
 pub fn name(pair: &str) -> String {
     parse(pair.as_bytes())
         .next()
-        .map(|(name, _)| name.into_owned())
-        .unwrap_or_default()
+        .map_or_default(|(name, _)| name.into_owned())
 }
 
 #[cfg(test)]

@@ -100,14 +100,14 @@ impl GroupKeys {
         mark_texts(&mut [&mut by, &mut extremes], self.text, options)?;
 
         Ok(Group {
-            at: self.at.map(|at| at.0).unwrap_or_default(),
+            at: self.at.map_or_default(|at| at.0),
             keys,
             sums,
             extremes,
             averages,
             by,
             n: self.n.map(|n| n.0),
-            total: self.total.map(|total| total.0).unwrap_or_default(),
+            total: self.total.map_or_default(|total| total.0),
         })
     }
 }

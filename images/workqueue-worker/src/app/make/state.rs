@@ -41,9 +41,7 @@ impl StateDir {
         };
         let root = root.join("make");
         let config = absolute(loaded.shared.config.clone().unwrap_or_default())?;
-        let config = config
-            .strip_prefix(std::env::current_dir()?)
-            .unwrap_or(&config);
+        let config = config.trim_prefix(std::env::current_dir()?);
         let name = format!("{:016x}", hash(&encoded_path(config)));
         let path = root.join(&name);
 

@@ -89,7 +89,7 @@ impl Ledger {
     }
 
     fn in_project(&self, path: &Path) -> PathBuf {
-        path.strip_prefix(&self.project).unwrap_or(path).to_owned()
+        path.trim_prefix(&self.project).to_owned()
     }
 
     /// Records these versions as the latest ones of their inputs.

@@ -136,7 +136,7 @@ fn set<'a>(globs: impl Iterator<Item = &'a Glob>) -> Result<GlobSet> {
 impl Pattern {
     /// A pattern without `/` is for names in any directory. Other patterns are for the path below the directory.
     fn parse(text: &str) -> Result<Self> {
-        let path = text.strip_prefix("./").unwrap_or(text);
+        let path = text.trim_prefix("./");
         let path = path.trim_end_matches('/');
         if path.is_empty() {
             bail!("the pattern is empty; use one such as '*.jpg'");

@@ -175,9 +175,8 @@ impl<'a> BucketTarget<'a> {
             return Ok(Existing::SameContent);
         }
         if is_same_submission && !is_same_input {
-            let owner = owner
-                .map(|name| format!(", {}", String::from_utf8_lossy(&name)))
-                .unwrap_or_default();
+            let owner =
+                owner.map_or_default(|name| format!(", {}", String::from_utf8_lossy(&name)));
             bail!(Conflict(format!(
                 "the object is the result of another file of the same submission{owner}; give each file a result of its own, \
      for example by {{out}}.jpg instead of {{out.}}.jpg"

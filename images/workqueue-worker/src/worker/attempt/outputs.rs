@@ -72,7 +72,7 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
         let mut outputs = Vec::with_capacity(paths.len());
         let mut planned = Vec::new();
         for path in &paths {
-            let name = path.strip_prefix(&dir).unwrap_or(path);
+            let name = path.trim_prefix(&dir);
             let exists = to.join(name).try_exists()?;
             let unchanged = exists && refuse(attempt, path, name, &to.join(name))?;
             planned.extend(plan(attempt, path, name, unchanged)?);
@@ -97,7 +97,7 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
         if is_meta_file(path) {
             continue;
         }
-        let relative = path.strip_prefix(&dir).unwrap_or(path);
+        let relative = path.trim_prefix(&dir);
         let name = encoded_path(relative);
         let size = path.metadata()?.len();
         let meta = meta(path)?;

@@ -63,9 +63,8 @@ pub(super) fn refuse(attempt: &Attempt<'_>, from: &Path, name: &Path, to: &Path)
     if may_replace(attempt, to) || (to.is_file() && is_own_output(attempt, name, sha256(to)?)) {
         return Ok(false);
     }
-    let owner = other_input(attempt, to)
-        .map(|other| format!(", the result of {other},"))
-        .unwrap_or_default();
+    let owner =
+        other_input(attempt, to).map_or_default(|other| format!(", the result of {other},"));
     bail!(Conflict(format!(
         "{}{owner} already exists with different content; add `replace: true` to the stage to replace such \
          files",

@@ -51,7 +51,7 @@ fn meta_miss(line: Line, request: &[u8]) -> Cow<'static, [u8]> {
 }
 
 fn words(request: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let line = request.strip_suffix(b"\n").unwrap_or(request);
-    let line = line.strip_suffix(b"\r").unwrap_or(line);
+    let line = request.trim_suffix(b"\n");
+    let line = line.trim_suffix(b"\r");
     Tokens { line, place: 0 }.map(move |word| word.of(line))
 }

@@ -18,10 +18,7 @@ impl Core {
     pub(super) fn fail_slow_reads(&mut self, upstream: UpstreamIndex, now: MonotonicUs) {
         let pending = &mut self.upstreams.connections[upstream].pending;
         // Redis executes all requests that have arrived together before it replies to the first.
-        let together = pending
-            .timeout()
-            .map(|it| it.duration() / 10)
-            .unwrap_or_default();
+        let together = pending.timeout().map_or_default(|it| it.duration() / 10);
         for read in pending.time_out(now + together) {
             if let ReplyTarget::Client { id, seq, fragment } = read.target {
                 self.update_client(id, |client, upstreams| {

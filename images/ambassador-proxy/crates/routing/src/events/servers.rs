@@ -421,7 +421,7 @@ impl Core {
         {
             let mut bytes = piece.bytes;
             if pending.kind == ReplyKind::MetaQuiet && piece.last {
-                bytes = bytes.strip_suffix(END_MARK).unwrap_or(bytes);
+                bytes = bytes.trim_suffix(END_MARK);
             }
             let is_server_error = pending.kind != ReplyKind::Line
                 && piece.first

@@ -474,7 +474,7 @@ impl<F> Log<F> {
     pub(super) fn unsaved_bytes(&self) -> Vec<Bytes> {
         let Range { start, end } = self.compared_range();
         let recent = self.recent.as_ref().filter(|it| it.bytes.start <= start);
-        recent.map_or_else(Vec::new, |it| it.bytes.slices(start, end).collect())
+        recent.map_or_default(|it| it.bytes.slices(start, end).collect())
     }
 
     /// The offset up to which the log is saved or in memory.

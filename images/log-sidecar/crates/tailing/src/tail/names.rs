@@ -100,7 +100,7 @@ fn without_timestamp(name: &[u8]) -> Option<&[u8]> {
         .iter()
         .find_map(|reason| name.strip_suffix(*reason));
     let dated = before_reason.unwrap_or(name);
-    let dated = dated.strip_suffix(b"Z").unwrap_or(dated);
+    let dated = dated.trim_suffix(b"Z");
     if !dated.last()?.is_ascii_digit() {
         return None;
     }

@@ -215,8 +215,7 @@ impl File for Open {
         let text = state
             .texts
             .get(&self.1)
-            .map(|file| file.0.as_slice())
-            .unwrap_or_default();
+            .map_or_default(|file| file.0.as_slice());
         let rest = text
             .get(usize::try_from(offset).unwrap()..)
             .unwrap_or_default();

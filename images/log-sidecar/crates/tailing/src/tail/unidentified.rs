@@ -90,6 +90,6 @@ impl<F> UnidentifiedFile<F> {
     where
         F: File,
     {
-        self.file.as_deref().map(F::writers).unwrap_or_default()
+        self.file.as_deref().map_or_default(F::writers)
     }
 }

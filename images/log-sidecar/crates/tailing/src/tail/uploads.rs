@@ -69,7 +69,7 @@ impl<D: Disk> Tail<D> {
             to,
             whole: is_still && to == end,
             has_split: is_settled && to == end,
-            edge: followed.map(|followed| followed.edge).unwrap_or_default(),
+            edge: followed.map_or_default(|followed| followed.edge),
             recent: match followed {
                 Some(_) => log.unsaved_bytes(),
                 // Bytes in memory do not change.

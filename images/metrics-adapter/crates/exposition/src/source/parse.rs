@@ -78,7 +78,7 @@ impl<'a> Parser<'a> {
         let input = options.labels.iter().find(|(name, _)| name == INPUT);
         Self {
             source: Source {
-                input: input.map(|(_, value)| value.clone()).unwrap_or_default(),
+                input: input.map_or_default(|(_, value)| value.clone()),
                 ..Source::default()
             },
             options,

@@ -33,7 +33,7 @@ impl Template {
                 continue;
             }
             template.text(&rest[..at]);
-            let tail = tail.strip_prefix('}').unwrap_or(tail);
+            let tail = tail.trim_prefix('}');
             let number = name
                 .parse()
                 .ok()

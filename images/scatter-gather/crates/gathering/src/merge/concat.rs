@@ -287,7 +287,7 @@ pub(super) fn joined_bodies<'r>(
         .iter()
         .min_by_key(|record| (record.body.is_ascii(), declared_charset(record).is_none()));
     Merged {
-        kind: labelled.map(|it| it.kind.clone()).unwrap_or_default(),
+        kind: labelled.map_or_default(|it| it.kind.clone()),
         body: body.into(),
         warnings: Vec::new(),
     }

@@ -206,7 +206,7 @@ impl Request<'_> {
         };
         // Some programs write numbers in quotes, and others write all numbers with a fraction.
         let digits = value.get().trim_matches('"');
-        let number = digits.strip_suffix(".0").unwrap_or(digits).parse();
+        let number = digits.trim_suffix(".0").parse();
         number.map(Some).map_err(|_| {
             InvalidPage(format!(
                 "invalid value at {at} in the body of the request: found {}, expected a whole number \

@@ -199,7 +199,7 @@ impl Claim {
 
         // Some programs write 64-bit numbers in quotes, and others write all numbers with a fraction.
         let digits = text.trim_matches('"');
-        let count: usize = digits.strip_suffix(".0").unwrap_or(digits).parse().ok()?;
+        let count: usize = digits.trim_suffix(".0").parse().ok()?;
         if count > sent {
             return Some(Self::More);
         }

@@ -97,8 +97,7 @@ impl RedisConfig {
             Contact::Listener(address) if address.ip().is_unspecified() => {
                 // Processes that reach the same Redis server are usually in the same network.
                 let ip = self.url.local_ip(address.is_ipv4());
-                ip.map(|ip| format!("http://{}", SocketAddr::new(ip, address.port())))
-                    .unwrap_or_default()
+                ip.map_or_default(|ip| format!("http://{}", SocketAddr::new(ip, address.port())))
             }
             Contact::Listener(address) => format!("http://{address}"),
         }

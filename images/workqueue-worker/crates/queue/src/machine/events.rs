@@ -53,8 +53,7 @@ impl Transaction<'_> {
         let cause = item
             .attempts
             .last()
-            .map(|attempt| attempt.cause.clone())
-            .unwrap_or_default();
+            .map_or_default(|attempt| attempt.cause.clone());
         let event = Event {
             event: EventKind::Dead,
             run: item.run.to_string(),

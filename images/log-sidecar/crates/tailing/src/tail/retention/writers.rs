@@ -118,11 +118,7 @@ impl<F: File> Log<F> {
         };
         // A program like gzip gives an archive the time of its original when it has finished.
         let is_finished_archive = followed.stat.is_compressed && followed.stat.has_kept_time();
-        match followed
-            .file()
-            .map(|file| file.writers())
-            .unwrap_or_default()
-        {
+        match followed.file().map_or_default(|file| file.writers()) {
             Writers::Unknown | Writers::Closed if is_finished_archive => Writers::Gone,
             writers => writers,
         }

@@ -51,8 +51,7 @@ impl<'a> Parser<'a> {
         let (head, value) = line.split_at(line.bytes().rposition(|byte| byte == b' ')? + 1);
         let text = head.get(name.len() + 1..)?.strip_suffix("} ")?;
         let value = number(value)?;
-        let stored =
-            self.store_plain_labels(text.strip_suffix(',').unwrap_or(text), r#type, part)?;
+        let stored = self.store_plain_labels(text.trim_suffix(','), r#type, part)?;
 
         self.bounded_line = None;
         if part.bound_label().is_some() {

@@ -158,7 +158,7 @@ impl Writer<'_> {
             "javaWhitespace" => "White_Space",
             "javaLetter" | "javaAlphabetic" => "Alphabetic",
             "javaDigit" => "Nd",
-            name => name.strip_prefix("Is").unwrap_or(name),
+            name => name.trim_prefix("Is"),
         };
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'=' | b' ');
         if known.is_empty() || !known.bytes().all(plain) || name.starts_with("In") {

@@ -188,7 +188,7 @@ fn is_name_template(name: &str) -> bool {
             if tail.len() == body.len() {
                 return false;
             }
-            rest = tail.strip_prefix('}').unwrap_or(tail);
+            rest = tail.trim_prefix('}');
             continue;
         }
         let first = rest.len() == name.len();

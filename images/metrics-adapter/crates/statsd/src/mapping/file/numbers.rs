@@ -50,7 +50,7 @@ fn yaml_number(text: &str) -> Option<f64> {
 
 /// At least one number with a unit; no sign but `+`, since no time here may be negative.
 fn go_duration(text: &str) -> Option<Duration> {
-    let mut rest = text.strip_prefix('+').unwrap_or(text);
+    let mut rest = text.trim_prefix('+');
     let mut seconds = 0.0;
     if rest == "0" {
         return Some(Duration::ZERO);

@@ -29,7 +29,7 @@ pub(super) fn ttl(
     parent: &Field<'_>,
     warnings: &mut Vec<Warning>,
 ) -> Duration {
-    let ttl = ttl.map(|ttl| ttl.0).unwrap_or_default();
+    let ttl = ttl.map_or_default(|ttl| ttl.0);
     let at = parent.at("ttl");
     let text = at.written().unwrap_or_default();
     if !ttl.is_zero() && text.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -193,8 +193,7 @@ impl Transaction<'_> {
         item.key = at
             .key
             .as_ref()
-            .map(|key| at.value_of(key, &item))
-            .unwrap_or_default();
+            .map_or_default(|key| at.value_of(key, &item));
         Ok(Some(item))
     }
 }

@@ -61,7 +61,7 @@ impl Publications<'_> {
                     directory: directory.to_owned(),
                     name: file.name.clone(),
                     size: file.size,
-                    digest: last.map(|it| it.digest).unwrap_or_default(),
+                    digest: last.map_or_default(|it| it.digest),
                     at: self.now,
                     changed_at: change_times.get(&file.name).copied(),
                     ..PublishedFile::default()
@@ -190,8 +190,7 @@ impl Publications<'_> {
         let series = match &earlier {
             Some(earlier) => self
                 .submission(&earlier.run)?
-                .map(|run| run.series.clone())
-                .unwrap_or_default(),
+                .map_or_default(|run| run.series.clone()),
             None => Series::default(),
         };
 

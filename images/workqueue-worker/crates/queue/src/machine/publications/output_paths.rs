@@ -66,7 +66,7 @@ impl Publications<'_> {
             recorded.push(PublishedFile {
                 directory: directory.clone(),
                 name: name.clone(),
-                digest: last.map(|it| it.digest).unwrap_or_default(),
+                digest: last.map_or_default(|it| it.digest),
                 ..PublishedFile::default()
             });
         }

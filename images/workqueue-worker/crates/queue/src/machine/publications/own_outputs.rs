@@ -125,8 +125,7 @@ impl Publications<'_> {
                     .records
                     .get(&key)?
                     .as_deref()
-                    .map(OwnOutput::parse)
-                    .unwrap_or_default()
+                    .map_or_default(OwnOutput::parse)
             };
             self.extend(&key, output)?;
         }

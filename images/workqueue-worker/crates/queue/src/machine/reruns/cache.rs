@@ -49,8 +49,7 @@ impl ReduceCache {
     pub(crate) fn take_parts(&mut self, call: &SubmissionName) -> (PartCache, Inheritance) {
         self.parts
             .take_if(|(name, ..)| name == call)
-            .map(|(_, parts, inheritance)| (parts, inheritance))
-            .unwrap_or_default()
+            .map_or_default(|(_, parts, inheritance)| (parts, inheritance))
     }
 
     pub(crate) fn keep_parts(

@@ -68,7 +68,7 @@ impl Submitting {
             .again_from
             .as_ref()
             .and_then(|it| pipeline.position(it));
-        let mut forced = from.map(|at| pipeline.stages_from(at)).unwrap_or_default();
+        let mut forced = from.map_or_default(|at| pipeline.stages_from(at));
         let mut again = submitted.again;
         // The item of a first stage that collects has no result of its own that could be restarted.
         let collects = |at| matches!(pipeline[at].kind, Kind::Gather { .. });
