@@ -59,7 +59,9 @@ fn sync_dir_if_possible(dir: &Path) -> io::Result<()> {
     }
 }
 
-fn directory_of(path: &Path) -> &Path {
+/// The directory of a file, also for a bare name.
+#[must_use]
+pub fn directory_of(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if !parent.is_empty() => parent,
         _ => Path::new("."),

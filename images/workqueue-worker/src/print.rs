@@ -8,6 +8,9 @@ use std::io::{self, Write};
 
 use management::progress;
 
+/// Maximum number of files or items that a call names for one kind of problem.
+pub(crate) const NAMED_MAX: usize = 20;
+
 /// Prints a line to standard output, which programs read.
 pub(crate) fn result(line: impl Display) -> io::Result<()> {
     io::stdout().write_all(format!("{line}\n").as_bytes())

@@ -18,9 +18,6 @@ use queue::{Choice, IDS_MAX, Item, ItemId, State, ask};
 
 use self::requests::{Queue, select, small_pages};
 
-/// Maximum number of files or items that a call names for one kind of problem.
-pub(crate) const NAMED_MAX: usize = 20;
-
 /// Exit code of a call that was stopped with unfinished items.
 pub(crate) const LEFT: u8 = 3;
 

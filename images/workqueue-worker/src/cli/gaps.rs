@@ -9,9 +9,8 @@ use queue::{Item, ItemId, Overwrite, ask};
 use super::Submitter;
 use super::inputs::Input;
 use crate::failure::name_of;
-use crate::print::count;
+use crate::print::{NAMED_MAX, count};
 use crate::protocol::reply::unless_refused;
-use crate::rerun::NAMED_MAX;
 use crate::rerun::named::{missing_output, not_written};
 
 impl Submitter {

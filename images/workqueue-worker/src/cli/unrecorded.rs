@@ -11,10 +11,10 @@ use super::Submitter;
 use super::inputs::Inputs;
 use super::policy::Policy;
 use crate::inputs::walk::FoundFile;
-use crate::print::{count, explain};
+use crate::print::{NAMED_MAX, count, explain};
+use crate::rerun::output_directories;
 use crate::rerun::outputs::recorded;
 use crate::rerun::protected::Protected;
-use crate::rerun::{NAMED_MAX, output_directories};
 
 impl Submitter {
     /// Drops the recorded outputs among the files in `publish` directories. The other files are reported, or taken as

@@ -12,8 +12,7 @@ use super::own_edits::{Author, Edit};
 use super::{Each, Planned};
 use crate::inputs::fingerprint::{Digest, Fingerprint};
 use crate::inputs::walk::FileStatus;
-use crate::print::count;
-use crate::rerun::NAMED_MAX;
+use crate::print::{NAMED_MAX, count};
 
 const REMEDY: &str = "if you have saved such a file, `touch` it; if the command edits its inputs, add --accept-edits";
 

@@ -2,10 +2,10 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use aws_lc_rs::digest::{Context, SHA256};
+use aws_lc_rs::digest::{self, Context, SHA256};
 use queue::ItemId;
 use queue::id::{input_id, split_input_id};
 
@@ -29,18 +29,26 @@ pub(crate) struct FileContent {
     digest: Option<Digest>,
 }
 
+/// Reads a file to its end, and returns its SHA-256.
+pub(crate) fn sha256_of(file: impl Read) -> io::Result<digest::Digest> {
+    let mut file = BufReader::with_capacity(64 * 1024, file);
+    let mut hasher = Context::new(&SHA256);
+    while let chunk @ [_, ..] = file.fill_buf()? {
+        hasher.update(chunk);
+        let length = chunk.len();
+        file.consume(length);
+    }
+    Ok(hasher.finish())
+}
+
 // === impl Digest ===
 
 impl Digest {
     pub(crate) fn read(path: &Path) -> io::Result<Self> {
-        let mut file = BufReader::with_capacity(64 * 1024, File::open(path)?);
-        let mut hasher = Context::new(&SHA256);
-        while let chunk @ [_, ..] = file.fill_buf()? {
-            hasher.update(chunk);
-            let length = chunk.len();
-            file.consume(length);
-        }
-        let first_bytes = hasher.finish().as_ref().first_chunk().copied();
+        let first_bytes = sha256_of(File::open(path)?)?
+            .as_ref()
+            .first_chunk()
+            .copied();
         Ok(Self(u64::from_be_bytes(first_bytes.unwrap_or_default())))
     }
 

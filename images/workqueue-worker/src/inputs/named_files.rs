@@ -18,10 +18,7 @@ use self::record::{Cell, Record};
 use super::fingerprint::{Digest, Fingerprint};
 use super::walk::{FileStatus, Stamp};
 use crate::clock;
-use crate::print::{count, explain};
-
-/// Maximum number of files that a call names for one kind of problem.
-const NAMED_MAX: usize = 20;
+use crate::print::{NAMED_MAX, count, explain};
 
 /// Compares the rows of one call with their earlier fingerprints.
 #[derive(Clone, Default)]

@@ -18,9 +18,7 @@ use rustix::io::Errno;
 pub(crate) use self::filter::{FileFilter, FilterArgs};
 use crate::own_files::is_own_entry;
 use crate::print;
-
-/// How many skipped entries are named to the user. The others are counted.
-const NAMED_MAX: usize = 20;
+use crate::print::NAMED_MAX;
 
 /// The files of a directory, and the entries that were left out against the user's wish.
 #[derive(Debug, Default)]

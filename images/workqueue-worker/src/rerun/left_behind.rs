@@ -6,9 +6,8 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs;
 use std::path::PathBuf;
 
-use super::NAMED_MAX;
 use crate::inputs::rows::{CHECKSUM_DIGITS, Row};
-use crate::print::{count, explain};
+use crate::print::{NAMED_MAX, count, explain};
 
 /// Looks for entries that are named like one of these rows, but with a checksum that none of them has.
 pub(crate) fn explain_left_behind<'a>(

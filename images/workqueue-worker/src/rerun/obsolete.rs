@@ -9,10 +9,9 @@ use queue::call::Pruning;
 use queue::name::{decoded_path, is_inside};
 use queue::{IDS_MAX, ItemId, PublishedFile, PublishedQuery, ask};
 
-use super::NAMED_MAX;
 use super::protected::Protected;
 use super::requests::Queue;
-use crate::print::{self, count, explain, printable};
+use crate::print::{self, NAMED_MAX, count, explain, printable};
 use crate::worker::attempt::is_as_published;
 
 /// The obsolete outputs that still exist.

@@ -10,12 +10,11 @@ use anyhow::Result;
 use queue::name::{decoded_path, encoded_path};
 use queue::{Digest, IDS_MAX, Item, OutputPath, PublishedQuery, ask};
 
-use super::NAMED_MAX;
 use super::requests::Queue;
 use crate::clock;
 use crate::inputs::digest_cache::DigestCache;
 use crate::inputs::walk::FileStatus;
-use crate::print::{count, explain};
+use crate::print::{NAMED_MAX, count, explain};
 use crate::side_files;
 
 /// File times lag behind the clock by up to a tick of the kernel.

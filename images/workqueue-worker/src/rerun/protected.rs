@@ -26,7 +26,7 @@ impl Protected {
                 let Some(Ok(target)) = is_link.then(|| fs::read_link(&path)) else {
                     break;
                 };
-                path = parent_of(&path).join(target);
+                path = durable_files::directory_of(&path).join(target);
             }
         }
         protected
@@ -41,7 +41,7 @@ impl Protected {
     fn entry(&self, path: &Path) -> Option<([u64; 2], bool)> {
         let name = path.file_name()?;
         let file = path.symlink_metadata().ok()?;
-        let parent = fs::metadata(parent_of(path)).ok()?;
+        let parent = fs::metadata(durable_files::directory_of(path)).ok()?;
         let parent = (parent.dev(), parent.ino());
 
         let hasher = self.0.hasher();
@@ -60,17 +60,10 @@ pub(crate) struct ResolvedDirs(HashMap<OsString, PathBuf>);
 impl ResolvedDirs {
     /// The absolute path of a file, without links among its directories.
     pub(crate) fn resolve(&mut self, path: &Path) -> io::Result<PathBuf> {
-        let dir = parent_of(path).as_os_str();
+        let dir = durable_files::directory_of(path).as_os_str();
         if !self.0.contains_key(dir) {
             self.0.insert(dir.to_owned(), fs::canonicalize(dir)?);
         }
         Ok(self.0[dir].join(path.file_name().unwrap_or_default()))
     }
-}
-
-/// The directory of a file, also for a bare name.
-pub(crate) fn parent_of(path: &Path) -> &Path {
-    path.parent()
-        .filter(|parent| !parent.as_os_str().is_empty())
-        .unwrap_or(Path::new("."))
 }

@@ -13,8 +13,6 @@ use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use rustix::fs::{AtFlags, CWD, FileType, StatxAttributes, StatxFlags, statx};
 use rustix::io::ioctl_fionread;
 
-use crate::rerun::protected::parent_of;
-
 /// The device and the inode of a directory.
 type DirId = (u64, u64);
 
@@ -37,7 +35,7 @@ impl Watch {
 
     /// Returns whether a later change of this file will show in [`Watch::is_quiet`].
     pub(super) fn add(&mut self, path: &Path) -> bool {
-        let dir = parent_of(path);
+        let dir = durable_files::directory_of(path);
         if !self.dirs.contains_key(dir) {
             self.dirs.insert(dir.to_owned(), self.add_dir(dir));
         }

@@ -6,11 +6,10 @@
 //! it came. File systems without attributes cannot detect this.
 
 use std::fs::{self, File as Open};
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, Read};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
-use aws_lc_rs::digest;
 use queue::id::name_before_last_at;
 use queue::name::encoded_path;
 use queue::{Beat, Digest, Item, PlannedOutput, ask};
@@ -22,6 +21,7 @@ use super::partial::partial_name;
 use super::sync_group::Member;
 use crate::clock;
 use crate::exec::is_not_offered;
+use crate::inputs::fingerprint::sha256_of;
 use crate::protocol::source::await_held;
 
 /// Attribute of a published file: the name of the submission, a line end, and the name of the submitted file.
@@ -206,14 +206,7 @@ pub(super) fn submitted_name(item: &Item) -> &str {
 }
 
 pub(super) fn sha256(path: &Path) -> io::Result<Digest> {
-    let mut file = BufReader::with_capacity(CHUNK_BYTES, Open::open(path)?);
-    let mut hasher = digest::Context::new(&digest::SHA256);
-    while let chunk @ [_, ..] = file.fill_buf()? {
-        hasher.update(chunk);
-        let length = chunk.len();
-        file.consume(length);
-    }
-    Ok(hex::encode(hasher.finish()).into())
+    Ok(hex::encode(sha256_of(Open::open(path)?)?).into())
 }
 
 /// Whether two files have the same content.
