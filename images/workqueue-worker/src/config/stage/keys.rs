@@ -50,7 +50,7 @@ pub(crate) struct StageKeys {
     /// container.
     pub(super) cpu: Option<Cpus>,
     /// Memory request per item, such as `2GiB`. It limits concurrency as `cpu` does, to prevent
-    /// [OOM kills](limits.md#full-disks-and-memory).
+    /// OOM kills.
     pub(super) memory: Option<Bytes<0, { 1 << 50 }>>,
 }
 
@@ -80,7 +80,7 @@ pub(super) enum ModeName {
 pub(crate) struct RetryKeys {
     /// Failed attempts after which an item is dead-lettered.
     pub(super) max: Number<1, 1_000_000>,
-    /// Worker crashes and [OOM kills](limits.md#full-disks-and-memory) after which an item is dead-lettered.
+    /// Worker crashes and OOM kills after which an item is dead-lettered.
     pub(super) crashes: Number<1, 1_000_000>,
     /// Backoff after the first failure; doubles with each further one.
     pub(super) base: Time,
