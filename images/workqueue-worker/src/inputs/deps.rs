@@ -20,7 +20,7 @@ pub(crate) use self::snapshot::Scrutiny;
 use self::snapshot::Snapshot;
 use super::digest_cache::DigestCache;
 use super::fingerprint::{Digest, Fingerprint};
-use super::walk::{FileStatus, Stamp};
+use super::walk::FileStatus;
 use crate::{clock, side_files};
 
 /// For each stage with `deps`: the digests of the files, by their encoded names.
@@ -39,6 +39,16 @@ struct StageDeps {
     snapshot: Snapshot,
     /// When the last check began that found all files unchanged.
     checked_at: Instant,
+    /// The file in which a check has found other content. A command may have read it, even if the edit is undone.
+    changed: Option<PathBuf>,
+}
+
+/// Why the results of a stage may not belong to the content of its `deps`, although all files have that content.
+pub(crate) enum Doubt {
+    /// Programs put caches beside their sources, so this is no error.
+    Added(PathBuf),
+    /// The file may have had other content for a while.
+    Rewritten(PathBuf),
 }
 
 /// The paths that the `deps` of one stage match.
@@ -54,6 +64,8 @@ struct DepFile {
     name: String,
     path: PathBuf,
     fingerprint: Fingerprint,
+    /// Unlike the stamp, it survives a `chmod` or a new hard link.
+    modified: (i64, i64),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -80,25 +92,28 @@ impl Deps {
         // Several stages may list the same file.
         let mut seen = HashMap::new();
         let mut fingerprint_of = |path: &Path| {
-            let stamp = stamp_of(path)?;
+            let FileStatus {
+                stamp, modified, ..
+            } = status_of(path)?;
             let digest = seen
                 .get(&stamp)
                 .copied()
                 .map_or_else(|| cache.digest(path, stamp), Ok)?;
             seen.insert(stamp, digest);
-            Ok(Fingerprint { stamp, digest })
+            Ok((Fingerprint { stamp, digest }, modified))
         };
 
         let mut stages = BTreeMap::new();
         for (stage, found) in pipeline.stages.iter().zip(found) {
             let mut files = Vec::new();
             for (name, path) in found.files {
-                let fingerprint =
+                let (fingerprint, modified) =
                     fingerprint_of(&path).map_err(|error| unreadable(stage, &path, error))?;
                 files.push(DepFile {
                     name,
                     path,
                     fingerprint,
+                    modified,
                 });
             }
             if !files.is_empty() {
@@ -146,11 +161,22 @@ impl Deps {
             .collect()
     }
 
-    /// Fails if a file of this stage has other content than when it was read. Returns the first file that was added.
-    ///
-    /// An added file is no error, because programs put caches beside their sources. But the results must not count
-    /// as current when it is gone again.
-    pub(crate) fn check(&self, stage: &StageName) -> Result<Option<PathBuf>> {
+    /// The digests of the stages whose files have not been written since `earlier` was read.
+    pub(crate) fn digests_untouched_since(&self, earlier: &Self) -> DepDigests {
+        let times = |deps: &Self, stage| {
+            let deps = deps.0.get(stage)?.lock();
+            Some(Vec::from_iter(deps.files.iter().map(|file| file.modified)))
+        };
+        self.0
+            .iter()
+            .filter(|(stage, _)| times(self, *stage) == times(earlier, *stage))
+            .map(|(stage, deps)| (stage.clone(), deps.lock().digest))
+            .collect()
+    }
+
+    /// Fails if a file of this stage has had other content since it was read. After a doubt, which is returned once,
+    /// the stage's results do not count as current in later calls.
+    pub(crate) fn check(&self, stage: &StageName) -> Result<Option<Doubt>> {
         let called_at = Instant::now();
         let deps = self.0.get(stage).map(Mutex::lock);
         // Commands that end during one check share the next one.
@@ -158,13 +184,16 @@ impl Deps {
             return Ok(None);
         };
         let started = Instant::now();
-        let added = if deps.snapshot.is_current(Scrutiny::Quick) {
+        if let Some(path) = deps.changed.clone() {
+            return Err(DepsError::Changed { path }.into());
+        }
+        let doubt = if deps.snapshot.is_current(Scrutiny::Quick) {
             None
         } else {
             deps.compare()?
         };
         deps.checked_at = started;
-        Ok(added)
+        Ok(doubt)
     }
 }
 
@@ -188,36 +217,43 @@ impl StageDeps {
             marker: marker(digest),
             snapshot,
             checked_at: Instant::now(),
+            changed: None,
         }
     }
 
     /// Does the work of [`Deps::check`] after something has been touched.
-    fn compare(&mut self) -> Result<Option<PathBuf>> {
+    fn compare(&mut self) -> Result<Option<Doubt>> {
         let read_from = clock::now();
+        let mut rewritten = None;
         for file in &mut self.files {
+            let modified = file.modified;
             if !file.confirm().unwrap_or(false) {
-                let path = file.path.clone();
+                let path = self.changed.insert(file.path.clone()).clone();
                 return Err(DepsError::Changed { path }.into());
+            }
+            if file.modified != modified {
+                rewritten = Some(Doubt::Rewritten(file.path.clone()));
             }
         }
 
-        // Once the digest is retired, further files change nothing.
-        let found = if self.marker.exists() {
-            Found::default()
-        } else {
-            find(&self.stage)?
-        };
+        // Once the digest is retired, further doubts change nothing.
+        if self.marker.exists() {
+            self.snapshot = snapshot_of(&self.files, Vec::new(), read_from);
+            return Ok(None);
+        }
+        let found = find(&self.stage)?;
         let is_new = |name: &String| {
             self.files
                 .binary_search_by_key(&name, |file| &file.name)
                 .is_err()
         };
         let added = found.files.into_iter().find(|(name, _)| is_new(name));
-        if added.is_some() {
+        let doubt = added.map(|(_, path)| Doubt::Added(path)).or(rewritten);
+        if doubt.is_some() {
             self.retire()?;
         }
         self.snapshot = snapshot_of(&self.files, found.looked_at, read_from);
-        Ok(added.map(|(_, path)| path))
+        Ok(doubt)
     }
 
     fn retire(&self) -> Result<()> {
@@ -233,11 +269,14 @@ impl StageDeps {
 impl DepFile {
     /// Returns whether the file still has its content.
     fn confirm(&mut self) -> io::Result<bool> {
-        let stamp = stamp_of(&self.path)?;
+        let FileStatus {
+            stamp, modified, ..
+        } = status_of(&self.path)?;
         if stamp != self.fingerprint.stamp && Digest::read(&self.path)? != self.fingerprint.digest {
             return Ok(false);
         }
         self.fingerprint.stamp = stamp;
+        self.modified = modified;
         Ok(true)
     }
 }
@@ -282,8 +321,8 @@ fn find(stage: &Stage) -> Result<Found, DepsError> {
     Ok(found)
 }
 
-fn stamp_of(path: &Path) -> io::Result<Stamp> {
-    Ok(FileStatus::from(&fs::metadata(path)?).stamp)
+fn status_of(path: &Path) -> io::Result<FileStatus> {
+    Ok(FileStatus::from(&fs::metadata(path)?))
 }
 
 fn unreadable(stage: &Stage, path: &Path, error: io::Error) -> DepsError {

@@ -33,18 +33,26 @@ struct LastRead {
 }
 
 impl LastRead {
+    /// The digests that the queue must get, in turn. A file that was rewritten may have had other content for a
+    /// while. Its stage therefore loses its digest first, which outdates the running commands.
     fn digests(
         &mut self,
         pipeline: &Pipeline,
         state: &Path,
         scrutiny: Scrutiny,
-    ) -> Result<DepDigests> {
-        let current = self
-            .deps
-            .take()
-            .filter(|deps| deps.is_current(pipeline, scrutiny));
-        let deps = current.map_or_else(|| Deps::read(pipeline, state), Ok)?;
-        Ok(self.deps.insert(deps).digests())
+    ) -> Result<Vec<DepDigests>> {
+        let mut steps = Vec::new();
+        let deps = match self.deps.take() {
+            Some(deps) if deps.is_current(pipeline, scrutiny) => deps,
+            earlier => {
+                let deps = Deps::read(pipeline, state)?;
+                steps.extend(earlier.map(|earlier| deps.digests_untouched_since(&earlier)));
+                deps
+            }
+        };
+        steps.push(self.deps.insert(deps).digests());
+        steps.dedup();
+        Ok(steps)
     }
 }
 
@@ -81,10 +89,12 @@ impl DepsReader {
         self.has_deps.store(pipeline.has_deps(), Relaxed);
         if pipeline.has_deps() {
             let state = self.state.clone();
-            let (digests, lock) =
+            let (steps, lock) =
                 spawn_blocking(move || (last.digests(&pipeline, &state, scrutiny), last)).await?;
             last = lock;
-            broker.ask(ask::SetDeps(digests?)).await?;
+            for digests in steps? {
+                broker.ask(ask::SetDeps(digests)).await?;
+            }
         }
         last.started = Some((started, scrutiny));
         Ok(())

@@ -9,7 +9,7 @@ use queue::name::hash;
 use queue::{Item, Request};
 
 use crate::cli::inputs::{IN_PLACE, Inputs, Origin};
-use crate::inputs::deps::Deps;
+use crate::inputs::deps::{Deps, Doubt};
 use crate::inputs::walk::FileStatus;
 use crate::print::explain;
 use crate::protocol::reply::ReplyReceiver;
@@ -80,13 +80,16 @@ impl Source for InPlace {
     }
 
     fn check_deps(&self, item: &Item) -> Result<()> {
-        if let Some(added) = self.deps.check(&item.stage)? {
-            explain(&format!(
-                "{} has appeared in the `deps` of stage {} during this call, so the next call reruns that stage",
-                added.display(),
-                item.stage
-            ));
-        }
+        let (path, event) = match self.deps.check(&item.stage)? {
+            None => return Ok(()),
+            Some(Doubt::Added(path)) => (path, "has appeared"),
+            Some(Doubt::Rewritten(path)) => (path, "was rewritten"),
+        };
+        explain(&format!(
+            "{} {event} in the `deps` of stage {} during this call, so the next call reruns that stage",
+            path.display(),
+            item.stage
+        ));
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use timestamps::WallMs;
 
-use super::stamp_of;
+use super::status_of;
 use super::watch::Watch;
 use crate::inputs::digest_cache::was_settled;
 use crate::inputs::walk::{FileStatus, Stamp};
@@ -58,7 +58,7 @@ impl Snapshot {
             scrutiny == Scrutiny::Quick && self.watch.as_ref().is_some_and(Watch::is_quiet);
         let is_unchanged = |entry: &Entry| {
             (trusts_watch && entry.is_watched)
-                || stamp_of(&entry.path).is_ok_and(|it| it == entry.stamp)
+                || status_of(&entry.path).is_ok_and(|it| it.stamp == entry.stamp)
         };
         self.entries
             .as_ref()

@@ -121,6 +121,56 @@ fn results_do_not_outlast_a_file_that_was_added_during_the_call() {
     make(&dir, &[], 0, &[]);
 }
 
+#[test]
+fn an_edit_that_a_later_command_undoes_fails_that_item_too() {
+    // The first command edits the file, and the second one restores it with its time.
+    let dir = project(
+        "cat ref/1.fa > {out}; if mkdir once; then cp -p ref/1.fa old; echo 2 > ref/1.fa; else mv old ref/1.fa; fi; true",
+    );
+    dir.write("in/b", "b");
+    make(&dir, &["-j1"], 1, &["map", "map", "trim", "trim"]);
+    make(&dir, &["-j1"], 0, &["map", "map"]);
+    assert_eq!(Vec::from_iter(dir.files("out").values()), ["1", "1"]);
+}
+
+/// A script that reads other content than the file has before and after its first run.
+fn undone_edit(file: &str, once: &str) -> String {
+    format!(
+        "if mkdir {once}; then printf 2 > {file}; cat {file} > {{out}}; printf 1 > {file}; touch -d 2020-01-01 {file}; \
+         else cat {file} > {{out}}; fi"
+    )
+}
+
+#[test]
+fn results_do_not_outlast_an_edit_that_was_undone_while_their_command_ran() {
+    let dir = project(&undone_edit("ref/1.fa", "once"));
+    assert_says(&make(&dir, &[], 0, &["map", "trim"]), "1.fa was rewritten");
+    make(&dir, &[], 0, &["map"]);
+    assert_eq!(dir.files("out")["a"], "1");
+    make(&dir, &[], 0, &[]);
+
+    let served = Served::new("");
+    let path = |name| served.dir.path(name).display().to_string();
+    let script = undone_edit(&path("model"), &path("once"));
+    let keys = "deps: [model], publish: out, replace: true";
+    let pipeline = format!("stages: {{infer: {{run: [sh, -c, '{script}'], {keys}}}}}");
+    served.dir.write("pipeline.yaml", &pipeline);
+    served.dir.write("model", "1");
+    served.dir.write("in/a", "a");
+    let _queue = served.start("run", "queue", &[]);
+    served.ask(&["submit", "--wait", &path("in")]);
+    let repeated = served.ask(&["submit", "--wait", &path("in")]);
+    assert!(repeated.status.success());
+    assert_eq!(served.dir.files("out")["a"], "1");
+}
+
+#[test]
+fn a_command_may_link_to_its_deps() {
+    let dir = project("ln ref/1.fa linked; cp {in} {out}");
+    make(&dir, &[], 0, &["map", "trim"]);
+    make(&dir, &[], 0, &[]);
+}
+
 /// A server whose only stage appends the file `model` to each input.
 fn served_model() -> Served {
     let served = Served::new("");
