@@ -196,9 +196,10 @@ fn each_sidecar_and_redis_can_stall_and_be_replaced() -> Result<()> {
     let application = project.reader.run("docker compose ps -q app")?;
 
     for service in ["proxy", "metrics", "logs", "redis"] {
+        // The request comes late in the stall, because redis-py itself gives up after five seconds.
         project.survives(&format!(
             "docker pause demo-{service}-1; (sleep 5; docker unpause demo-{service}-1) &
-             curl -sf localhost:8000/prices; wait"
+             sleep 3; curl -sf localhost:8000/prices; wait"
         ))?;
         // Another container takes the old address.
         project.reader.run(&format!(
@@ -266,6 +267,8 @@ volumes:
         &format!("! {STATUS}"),
         "...lines were not written to --logs-dir...",
     )?;
+    // container-init's own reports of the full volume are lost too.
+    let reports = reader.run("docker logs demo-app-1 2>&1 | grep -c logs-dir")?;
     free("logs")?;
     project.check_patterns()?;
     project.check_archive()?;
@@ -273,9 +276,10 @@ volumes:
         "({STATUS} || true) | grep -oP -m1 '\\d+(?= lines were not written)'"
     ))?;
     let saved = reader.run(&format!("({SAVED_LOGS}) | grep -c 'health?full-.* 204 '"))?;
+    let number = |text: &str| text.trim().parse::<u32>();
     ensure!(
-        lost.trim().parse::<u32>()? + saved.trim().parse::<u32>()? == 200,
-        "{lost} {saved}"
+        number(&lost)? + number(&saved)? == 200 + number(&reports)?,
+        "{lost} {saved} {reports}"
     );
     Ok(())
 }
