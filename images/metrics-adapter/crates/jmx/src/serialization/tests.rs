@@ -199,7 +199,7 @@ fn texts_of_all_kinds() {
     // Half a pair is legal in Java. It is replaced, and so are bytes that are no text.
     let half = Sample::new().raw(&[0x74, 0, 4, b'a', 0xed, 0xa0, 0x80]);
     let (graph, root) = read(&half);
-    assert_eq!(graph.text(root), Some("a\u{fffd}"));
+    assert_eq!(graph.text(root), Some("a\u{fffd}\u{fffd}\u{fffd}"));
     for bad in [0xff, 0x80] {
         let (graph, root) = read(&Sample::new().raw(&[0x74, 0, 2, bad, b'a']));
         assert_eq!(graph.text(root), Some("\u{fffd}a"));

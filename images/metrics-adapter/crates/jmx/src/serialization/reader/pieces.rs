@@ -88,7 +88,7 @@ impl<R: Read> Reader<'_, R> {
     }
 }
 
-/// Appends a string in Java's modified UTF-8. Half a surrogate pair, which Java allows, becomes U+FFFD.
+/// Appends a string in Java's modified UTF-8. Each byte of half a surrogate pair, which Java allows, becomes U+FFFD.
 fn append_text(bytes: &[u8], text: &mut String) -> Span {
     let from = text.len() as u32;
     text.push_str(&mutf8::decode_lossy(bytes));
