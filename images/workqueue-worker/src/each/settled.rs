@@ -16,7 +16,7 @@ use crate::rerun::outputs::OutputCheck;
 use crate::rerun::requests::{for_each, small_pages};
 use crate::server::broker::Broker;
 
-/// What the finished items of earlier calls show.
+/// The findings from the finished items of earlier calls.
 #[derive(Default)]
 pub(crate) struct Finished {
     /// Whether some belong to other inputs or versions. This call may overwrite their outputs.
@@ -48,7 +48,7 @@ impl Each {
         }
     }
 
-    /// What a successful call remembers of these files.
+    /// The versions of these files, as a successful call remembers them.
     pub(crate) fn versions(&self, planned: &[Planned]) -> Vec<u64> {
         planned
             .iter()

@@ -34,7 +34,7 @@ impl CallRecord {
         }
     }
 
-    /// What the last call has remembered, if it had the same settings, and has left the queue with this status.
+    /// The record of the last call, if it had the same settings, and has left the queue with this status.
     pub(crate) fn read<T: DeserializeOwned>(&self, stages: &[StageStatus]) -> Option<T> {
         let stored: Stored<T> = serde_json::from_slice(&fs::read(&self.path).ok()?).ok()?;
         (stored.key == self.key && stored.stages == stages).then_some(stored.call)
