@@ -181,7 +181,7 @@ fn metrics_adapter_readme() -> Result<()> {
 #[test]
 fn metrics_adapter_reads_the_inputs_of_its_guide() -> Result<()> {
     let reader = Reader::new()?;
-    reader.save_files_of("docs/metrics-adapter/one-endpoint.md")?;
+    reader.save_files_of_section("docs/metrics-adapter/one-endpoint.md", "In Compose")?;
     reader.run("docker compose up -d metrics")?;
     reader.wait_for(
         "curl -s localhost:9102/metrics | grep -c ^metrics_adapter_input_up",

@@ -209,7 +209,10 @@ pub(crate) fn texts(session: &mut Session) {
             ("Plain", text("text")),
             ("Empty", text("")),
             ("Null", Value::Null),
-            ("Unicode", text("nul \0, euro €, face 😀, half \u{fffd}\u{fffd}\u{fffd}")),
+            (
+                "Unicode",
+                text("nul \0, euro €, face 😀, half \u{fffd}\u{fffd}\u{fffd}"),
+            ),
             ("Lines", text("first\nsecond")),
             ("Numeric", text("12.75")),
             ("Date", Value::Date(1_600_000_000_123)),
