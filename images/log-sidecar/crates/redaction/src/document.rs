@@ -8,6 +8,7 @@ use memchr::{memchr, memmem};
 use crate::encoding::Encoding;
 use crate::json::{escaped, string_length, unescaped};
 use crate::names::{self, Meaning};
+use crate::search::BYTE_ORDER_MARK;
 use crate::suspects::Suspicion;
 use crate::{Edit, Redaction, baseline, fields};
 
@@ -130,7 +131,7 @@ impl Walk<'_> {
     /// Searches the name of a member, because objects may have addresses or cards as names.
     fn name(&mut self, range: Range<usize>) {
         self.note(range.clone(), Kind::Name);
-        if self.may_have_secret(range.clone()) {
+        if self.may_match_preset(&self.line[range.clone()]) {
             let mut found = self.edits_of_string(range);
             // Custom patterns see the name together with its value.
             found.retain(|edit| self.redaction.rules[edit.rule].is_preset);
@@ -297,14 +298,22 @@ impl Walk<'_> {
             return self.replace_secret(name_at, start..end, b"[token]");
         }
 
-        if self.may_have_secret(start..end) {
+        if self.may_match_preset(string) || self.may_match_custom_rule(string) {
             let mut found = self.edits_of_string(start..end);
             self.edits.append(&mut found);
         }
     }
 
-    fn may_have_secret(&self, string: Range<usize>) -> bool {
-        !self.suspicion.of_part(&self.line[string]).is_none() || self.redaction.has_custom_rules()
+    fn may_match_preset(&self, string: &[u8]) -> bool {
+        !self.suspicion.of_part(string).is_none()
+    }
+
+    /// The rules see a string without its escapes and its byte order mark.
+    fn may_match_custom_rule(&self, string: &[u8]) -> bool {
+        let is_plain = || memchr(b'\\', string).is_none() && !string.starts_with(BYTE_ORDER_MARK);
+        self.redaction
+            .custom_rules()
+            .any(|(_, rule)| !is_plain() || rule.pattern.is_match(string))
     }
 
     /// Returns the replacements within the content of a string.

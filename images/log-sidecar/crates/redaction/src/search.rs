@@ -16,7 +16,7 @@ use crate::{Redaction, baseline, document, fields, json};
 /// How many levels of nested encodings are decoded, such as JSON within a JSON string.
 const DEPTH_MAX: u32 = 6;
 /// Marks the beginning of a file in UTF-8 or, when decoded, in UTF-16.
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+pub(crate) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 impl Redaction {
     /// Returns the replacements for the decoded text of a string or a line.

@@ -184,6 +184,9 @@ impl Suspicion {
 
     /// Narrows the suspicion of a line to one part of it, such as a JSON string.
     pub(crate) fn of_part(self, text: &[u8]) -> Self {
+        if self.is_none() {
+            return self;
+        }
         let signs = Signs::of(text);
         let count = |is_counted: fn(&u8) -> bool| text.iter().copied().filter(is_counted).count();
         let is_encoded = signs.has(Signs::ESCAPE);

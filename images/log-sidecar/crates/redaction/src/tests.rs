@@ -287,6 +287,22 @@ fn custom_patterns_match_the_text_and_the_line_of_the_runtime() {
     assert!(applied(&redaction, &cri("ok", "F")).contains("[tagged]"));
 }
 
+#[test]
+fn a_custom_pattern_matches_each_string_of_a_document_as_a_text_of_its_own() {
+    let mut redaction = Redaction::default();
+    redaction.add("user", Some("^eve$")).unwrap();
+    for (written, expected) in [
+        ("eve", "[user]"),
+        (r"\u0065ve", "[user]"),
+        (r"ada\neve", r"ada\n[user]"),
+        ("\u{feff}eve", "\u{feff}[user]"),
+        ("steve", "steve"),
+    ] {
+        let document = |value: &str| format!("{{\"eve\":[\"{value}\"]}}\n");
+        assert_eq!(applied(&redaction, &document(written)), document(expected));
+    }
+}
+
 /// A line as the container runtime splits it at each place, with a line of the other stream in between.
 #[test]
 fn secrets_are_found_in_lines_that_the_runtime_has_split() {
