@@ -144,6 +144,13 @@ fn names_of_any_kind_are_stored(served: &Served) {
         assert_eq!(item["state"], "done", "{shown}: {item}");
         assert!(is_complete(served.at, &item, &line, SMALL_BLOB), "{shown}");
     }
+    // A worker sends several outputs to one directory.
+    for number in 0..2 {
+        let path = format!("/v1/blobs/99.1/{number}{}", "%E5%86%99".repeat(81));
+        assert_eq!(http::get(served.at, &path).unwrap().status, 404);
+        let response = http::call(served.at, "PUT", &path, &[], "text").unwrap();
+        assert_eq!(response.status, 201, "{}", response.text());
+    }
     assert_eq!(summary(&served.ask(&["fsck"])).1, Some(0));
 }
 

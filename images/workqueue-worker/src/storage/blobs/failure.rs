@@ -11,6 +11,7 @@ use management::outcomes::{Outcomes, Setback};
 use object_storage::{Problem, ProblemKind};
 
 use crate::protocol::reply::{Outage, Unavailable};
+use crate::storage::system_error;
 
 /// Errors with which a directory refuses a file because of its name, its size or its permissions.
 const NAME_ERRORS: [io::ErrorKind; 6] = [
@@ -76,10 +77,4 @@ fn of_store(error: &Error) -> Option<&object_store::Error> {
 /// Whether a directory refuses a file because of its name or its permissions, which does not change by itself.
 fn is_about_name(error: &object_store::Error) -> bool {
     system_error(error).is_some_and(|kind| NAME_ERRORS.contains(&kind))
-}
-
-fn system_error(error: &object_store::Error) -> Option<io::ErrorKind> {
-    anyhow::Chain::new(error)
-        .find_map(|cause| cause.downcast_ref::<io::Error>())
-        .map(io::Error::kind)
 }
