@@ -15,9 +15,9 @@ use crate::protocol::calls::SUBMITTED;
 use crate::worker::attempt::{INLINE_BYTES_MAX, inline};
 
 /// How many files are downloaded or uploaded at the same time.
-const TRANSFERS_MAX: usize = 4;
-/// A longer name is left out of a key. The store would shorten the key, and take the blob out of its call's directory.
-const NAME_BYTES_MAX: usize = 128;
+const TRANSFERS_MAX: usize = 8;
+/// A longer name is left out of a key. With three characters for each byte, it might not fit into a file name.
+const NAME_BYTES_MAX: usize = 75;
 
 /// An input, and the key of its blob.
 pub(super) type StoredInput<'a> = (&'a Input, &'a str);
@@ -98,13 +98,12 @@ impl Submitter {
     }
 
     async fn store(&self, input: &Input, dir: &str) -> Result<Content> {
-        let name = if input.name.len() <= NAME_BYTES_MAX {
-            &input.name
-        } else {
-            "file"
-        };
-        // Two directories of one call may have files with the same name.
-        let key = format!("{dir}/{:016x}/{name}", hash(&input.id));
+        // Two directories of one call may have files with the same name. A directory for each blob would double the
+        // number of syncs.
+        let name = input.name.rsplit('/').next();
+        let name = name.filter(|name| name.len() <= NAME_BYTES_MAX);
+        let name = name.unwrap_or("file");
+        let key = format!("{dir}/{:016x}-{name}", hash(&input.id));
 
         let text = match &input.origin {
             Origin::File(path, _) => inline(path, input.size),

@@ -1,7 +1,9 @@
 //! Garbage collection keeps the blobs that are still being uploaded, and `submit` sends lost ones again.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::net::Shutdown;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -57,14 +59,14 @@ fn put(served: &Served, key: &str, text: &str) {
 #[test]
 fn a_slow_submit_keeps_its_blobs_and_a_suspended_one_sends_them_again() {
     testing::needs::debug_build();
-    for (marker_interval, kept_count) in [("100ms", 6), ("1h", 0)] {
-        let (served, _queue) = queue_with_inputs(PIPELINE, 7);
+    for (marker_interval, kept_count) in [("100ms", 9), ("1h", 0)] {
+        let (served, _queue) = queue_with_inputs(PIPELINE, 10);
         let last_upload = Arc::new(Mutex::new(()));
         let delay = last_upload.lock();
         let proxy_lock = Arc::clone(&last_upload);
         let queue_address = served.at;
         let proxy = Server::streaming(move |request, client| {
-            if request.path.ends_with("/6") {
+            if request.path.ends_with("-9") {
                 drop(proxy_lock.lock());
             }
             request.forward(queue_address, client)?;
@@ -88,7 +90,7 @@ fn a_slow_submit_keeps_its_blobs_and_a_suspended_one_sends_them_again() {
                     .filter(|it| !it.contains(".wq-keep")),
             )
         };
-        wait::until("the first files are uploaded", || inputs().len() == 6);
+        wait::until("the first files are uploaded", || inputs().len() == 9);
         wait::until("a marker is written", || {
             kept_count == 0 || !blobs(&served, ".wq-keep").is_empty()
         });
@@ -99,7 +101,7 @@ fn a_slow_submit_keeps_its_blobs_and_a_suspended_one_sends_them_again() {
         drop(delay);
         assert!(submit.end().success(), "{:?}", submit.log());
         let _worker = served.start("work", "worker", &[]);
-        served.until_count("done", 14);
+        served.until_count("done", 20);
         assert!(served.dir.files("out") == served.dir.files("in"));
 
         make_old(&served, &blobs(&served, ""));
@@ -158,6 +160,24 @@ fn submitting_again_uploads_only_the_lost_blobs_and_retries_their_items() {
         let report: String = served.dir.files("report").into_values().collect();
         assert_eq!(report.lines().count(), report_lines);
     }
+}
+
+#[test]
+fn the_blobs_of_a_call_share_a_directory_whatever_their_files_are_called() {
+    let (served, _queue) = queue_with_inputs(PIPELINE, 0);
+    for name in ["january/report", "february/report", &"é".repeat(120)] {
+        let text = format!("{name}{}", "x".repeat(40_000));
+        served.dir.write(&format!("in/{name}"), &text);
+    }
+    let output = served.submit("in", &[]);
+    assert!(output.status.success(), "{output:?}");
+    let uploaded = blobs(&served, "submitted/");
+    let dirs = BTreeSet::from_iter(uploaded.iter().map(|it| Path::new(it).parent()));
+    assert_eq!((uploaded.len(), dirs.len()), (3, 1), "{uploaded:?}");
+
+    let _worker = served.start("work", "worker", &[]);
+    assert!(served.submit("in", &["--wait"]).status.success());
+    assert!(served.dir.files("out") == served.dir.files("in"));
 }
 
 /// A restored queue gives its next items the numbers of those that it has lost.

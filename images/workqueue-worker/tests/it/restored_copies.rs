@@ -144,11 +144,11 @@ fn adopted_blobs_are_removed_when_they_are_not_needed_and_each_import_asks_again
     for flags in [&["gc", "--adopt"][..], &["gc", "--adopt", "--dry-run"]] {
         let refusal = restored.ask(flags);
         assert!(!refusal.status.success());
-        assert_says(&refusal, "/lost since the import");
+        assert_says(&refusal, "-lost since the import");
     }
     collect(&restored, &bucket, "blobs", &["--adopt", "--dry-run"]);
     let listing = restored.ask(&["gc", "--adopt", "--dry-run"]);
-    assert!(summary(&listing).0.ends_with("/lost"), "{listing:?}");
+    assert!(summary(&listing).0.ends_with("-lost"), "{listing:?}");
     collect(&restored, &bucket, "blobs", &[]);
     assert_eq!(blobs(&bucket, "blobs").len(), 2);
 

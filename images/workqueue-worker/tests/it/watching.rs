@@ -48,7 +48,8 @@ fn until_copied(served: &Served) {
 fn a_file_that_is_renamed_during_an_upload_is_submitted_under_its_new_name() {
     let served = Served::new(PIPELINE);
     let _queue = served.start("run", "queue", &[]);
-    for number in 0..8 {
+    // The last file is opened only after the first upload has ended.
+    for number in 0..10 {
         served
             .dir
             .write(&format!("in/{number}"), &"x".repeat(40_000));
@@ -56,7 +57,7 @@ fn a_file_that_is_renamed_during_an_upload_is_submitted_under_its_new_name() {
     let dir = served.dir.path("in");
     let _watcher = watch_through(&served, move |request| {
         if request.method == "PUT" {
-            let _ = fs::rename(dir.join("7"), dir.join("renamed"));
+            let _ = fs::rename(dir.join("9"), dir.join("renamed"));
         }
     });
     // A listing during the rename can lack both names.
@@ -147,7 +148,7 @@ fn a_file_that_cannot_be_submitted_is_named_and_blocks_no_other() {
     }
     let queue_address = served.at;
     let proxy = Server::streaming(move |request, client| {
-        if request.method == "PUT" && request.path.ends_with("/refused") {
+        if request.method == "PUT" && request.path.ends_with("-refused") {
             return testing::server::respond(client, 422, "", "no room");
         }
         request.forward(queue_address, client)?;
