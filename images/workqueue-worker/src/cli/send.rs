@@ -4,12 +4,14 @@
 //! inputs finds that submission, and sends the rest.
 
 use std::collections::BTreeSet;
+use std::thread;
 
 use anyhow::{Context, Result, ensure};
 use management::duration::millis;
 use queue::call::{Batch, InputKeys, Payload, Plan};
 use queue::{File, Receipt, Submission, Submitted, ask, meta_variant};
 use serde_json::json;
+use tokio::sync::oneshot;
 
 use super::Submitter;
 use super::inputs::{Input, Origin};
@@ -124,7 +126,11 @@ impl Submitter {
         used_keys: UsedKeys<'_>,
     ) -> Result<(usize, Receipt)> {
         let part = &files[..part_length(files)];
-        let contents = self.contents(part, blob_dir, batch.payload).await?;
+        let (contents, fingerprints) = tokio::try_join!(
+            self.contents(part, blob_dir, batch.payload),
+            fingerprints(if batch.has_fingerprints { part } else { &[] })
+        )?;
+        let mut fingerprints = fingerprints.into_iter();
         let row_variant = meta_variant(&flag_meta(&self.args));
 
         let mut items = Vec::new();
@@ -139,13 +145,11 @@ impl Submitter {
                 id: input.id.clone(),
                 files: vec![file],
                 meta: input.meta.clone(),
+                fingerprint: fingerprints.next().unwrap_or_default(),
                 priority: self.args.priority.unwrap_or(0),
                 delay_ms: self.args.delay.map_or(0, millis),
                 ..Submitted::default()
             };
-            if batch.has_fingerprints {
-                item.fingerprint = input.fingerprint();
-            }
             if let Some(row) = input.row() {
                 item.fingerprint = row.files.fingerprint.to_string();
                 item.absent_columns =
@@ -167,6 +171,19 @@ impl Submitter {
         let request = ask::Submit(submission);
         Ok((part.len(), self.queue.ask_with_retries(&request).await?))
     }
+}
+
+/// Reads the files in a thread that does not delay the end of an interrupted call.
+async fn fingerprints(inputs: &[&Input]) -> Result<Vec<String>> {
+    if inputs.is_empty() {
+        return Ok(Vec::new());
+    }
+    let inputs = Vec::from_iter(inputs.iter().copied().cloned());
+    let (sender, receiver) = oneshot::channel();
+    thread::Builder::new()
+        .name("fingerprints".to_owned())
+        .spawn(move || sender.send(inputs.iter().map(Input::fingerprint).collect()))?;
+    Ok(receiver.await?)
 }
 
 /// How many of these files go into the next request.

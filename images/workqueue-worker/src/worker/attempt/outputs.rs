@@ -4,7 +4,9 @@ use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -75,7 +77,8 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
             let name = path.trim_prefix(&dir);
             let exists = to.join(name).try_exists()?;
             let unchanged = exists && refuse(attempt, path, name, &to.join(name))?;
-            planned.extend(plan(attempt, path, name, unchanged)?);
+            let plan = || plan(attempt, path, name, unchanged);
+            planned.extend(while_syncing(path, plan)?);
             outputs.push(Output {
                 name: encoded_path(name),
                 from: path.clone(),
@@ -188,6 +191,25 @@ fn plan(
         digest: sha256(path)?,
         unchanged,
     }))
+}
+
+/// Does `work` while a large output is written to the disk. The sync before its publication is quick then.
+fn while_syncing<T>(path: &Path, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    const LARGE_BYTES: u64 = 4 << 20;
+
+    if path.metadata()?.len() < LARGE_BYTES {
+        return work();
+    }
+    thread::scope(|scope| {
+        let sync = || fs::File::open(path)?.sync_all();
+        let syncing = thread::Builder::new().spawn_scoped(scope, sync)?;
+        let result = work();
+        // A later sync would not repeat the error.
+        syncing
+            .join()
+            .unwrap_or_else(|panic| resume_unwind(panic))?;
+        result
+    })
 }
 
 /// Whether the file at `path` has not changed since it was published.
