@@ -326,6 +326,13 @@ impl Handle {
         let _ = self.parts.api.lifecycle.request(Request::Shutdown);
     }
 
+    /// Shuts down because the work has ended for good: without a pre-drain and without a save. Only work in flight and
+    /// responses that are being sent are waited for.
+    pub fn finish_now(&self) {
+        // This request is allowed in every state.
+        let _ = self.parts.api.lifecycle.request(Request::WorkEnded);
+    }
+
     /// Runs `action` on a signal, on the management thread, instead of the default. SIGTERM and
     /// SIGINT always start the shutdown sequence. An action for SIGINT runs before that, and one for SIGTERM never.
     pub fn on_signal(&self, signal: Signal, action: impl Fn() + Send + Sync + 'static) {

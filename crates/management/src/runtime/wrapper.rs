@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use lifecycle::{Request, Signal, driver};
+use lifecycle::{Signal, driver};
 use operator_tools::Wrapped;
 use serde_json::json;
 use settings::Image;
@@ -78,13 +78,6 @@ impl Handle {
     #[must_use]
     pub fn is_shutting_down(&self) -> bool {
         self.parts.api.lifecycle.is_ending()
-    }
-
-    /// Shuts down because the program has exited: without a pre-drain and without a save. Only responses that are being
-    /// sent are waited for.
-    pub fn finish_now(&self) {
-        // This request is allowed in every state.
-        let _ = self.parts.api.lifecycle.request(Request::WorkEnded);
     }
 
     /// The runtime of the management thread, for an image that has no runtime of its own. Its tasks must not block.

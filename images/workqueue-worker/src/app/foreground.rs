@@ -199,9 +199,14 @@ impl Session {
         let session = self.clone();
         let drive = move || {
             let ending = session.drive(&*job).unwrap_or_else(Ending::Failed);
+            let is_finished = matches!(ending, Ending::Finished(_));
             *result.lock() = ending;
             job.announce();
-            session.handle.shutdown();
+            if is_finished {
+                session.handle.finish_now();
+            } else {
+                session.handle.shutdown();
+            }
         };
         thread::Builder::new()
             .name("drive".to_owned())

@@ -5,7 +5,7 @@ mod state;
 
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
 use management::Loaded;
@@ -39,6 +39,7 @@ struct MakeJob {
     queued: Queued,
     progress: Progress,
     retention: Duration,
+    started_at: Instant,
 }
 
 pub(super) fn run(loaded: &Loaded<Args>, args: &MakeArgs) -> Result<ExitCode> {
@@ -105,6 +106,7 @@ fn enqueue_and_run(
                 queued,
                 progress: Progress::new(&session.pipeline),
                 retention,
+                started_at: Instant::now(),
             };
             return session.run(loaded, job, source);
         }
@@ -168,7 +170,9 @@ impl Job for MakeJob {
             return Ok(Next::Finish);
         }
         self.progress.update(&status)?;
-        Ok(Next::Wait(POLL_INTERVAL))
+        // A short call must not end much later than its last command.
+        let pause = self.started_at.elapsed() / 10;
+        Ok(Next::Wait(pause.min(POLL_INTERVAL)))
     }
 
     async fn finish(&self) -> Result<u8> {

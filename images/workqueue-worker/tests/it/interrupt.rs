@@ -1,11 +1,26 @@
-//! The terminal of the commands that a user waits for: Ctrl-C, and prompts.
+//! The commands that a user waits for: their end, Ctrl-C, and prompts.
 
 use std::fs::{self, File};
 
 use rustix::process::{Pid, Signal, kill_process};
-use testing::{child, needs, wait};
+use testing::{Child, child, needs, wait};
 
 use crate::harness::{Dir, assert_says, program, summary};
+
+#[test]
+fn a_finished_call_exits_without_a_pre_drain() {
+    for arguments in [
+        &["run", "--each", "in", "out", "--", "true"][..],
+        &["make", "in"],
+    ] {
+        let dir = Dir::new();
+        dir.write("in/a", "");
+        dir.write("pipeline.yml", "stages: {job: {run: ['true']}}");
+        let mut call = program(&[&["--grace=1h", "--pre-drain=30m"], arguments].concat());
+        call.current_dir(dir.path("")).env("PATH", "/usr/bin:/bin");
+        assert!(Child::start(call).end().success());
+    }
+}
 
 #[test]
 fn ctrl_c_names_the_running_file_and_a_second_one_stops_it() {
