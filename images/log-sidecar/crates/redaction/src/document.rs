@@ -5,10 +5,9 @@ use std::ops::Range;
 
 use memchr::{memchr, memmem};
 
-use crate::encoding::Encoding;
+use crate::encoding::{BYTE_ORDER_MARK, Encoding};
 use crate::json::{escaped, string_length, unescaped};
 use crate::names::{self, Meaning};
-use crate::search::BYTE_ORDER_MARK;
 use crate::suspects::Suspicion;
 use crate::{Edit, Redaction, baseline, fields};
 

@@ -70,6 +70,8 @@ const BACKSLASHES_MAX: usize = 64;
 const OTHER_CHARACTER: u8 = 0xff;
 /// Length of the longest HTML entity that is decoded.
 const ENTITY_BYTES_MAX: usize = 8;
+/// Marks the beginning of a file in UTF-8 or, when decoded, in UTF-16.
+pub(crate) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 // === impl Encoding ===
 

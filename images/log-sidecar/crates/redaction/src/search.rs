@@ -8,15 +8,13 @@ use memchr::{memchr, memchr_iter};
 use crate::blocks::Block;
 use crate::colours::Visible;
 use crate::edit::{Edit, add_uncovered};
-use crate::encoding::Encoding;
+use crate::encoding::{BYTE_ORDER_MARK, Encoding};
 use crate::presets::EMAIL;
 use crate::suspects::Suspicion;
 use crate::{Redaction, baseline, document, fields, json};
 
 /// How many levels of nested encodings are decoded, such as JSON within a JSON string.
 const DEPTH_MAX: u32 = 6;
-/// Marks the beginning of a file in UTF-8 or, when decoded, in UTF-16.
-pub(crate) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 impl Redaction {
     /// Returns the replacements for the decoded text of a string or a line.
