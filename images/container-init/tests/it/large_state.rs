@@ -202,9 +202,10 @@ fn a_hook_that_hands_over_its_data_runs_once_and_its_output_is_saved() {
 
 #[test]
 fn without_memory_the_previous_state_survives_a_hook_that_ignores_a_full_disk() {
+    // The free space is sampled, so a file of the hook must exist for longer than a busy machine delays a sample.
     for save in [
         "cat data; true",
-        "cp data state/own; cat state/own; rm state/own",
+        "cp data state/own; cat state/own; sleep 0.2; rm state/own",
         "cp data state/own; sleep 0.2; cat data; rm state/own",
     ] {
         let dir = tempdir().unwrap();
