@@ -1,19 +1,22 @@
-//! Finds out whether the files that the cells of a row name have changed since the row was processed.
+//! Finds out whether the files that commands name with the cells of a row have changed since the row was processed.
 //!
 //! The queue stores the state of these files as the row's fingerprint. Commands may write such files too, which must
 //! cause no rerun. So a fingerprint is *open* until a call has seen the files after the commands.
 
+mod paths;
 mod record;
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, Metadata};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use queue::Meta;
 use queue::name::hash;
-use queue::pipeline::{Pipeline, text};
+use queue::pipeline::Pipeline;
 use timestamps::WallMs;
 
+use self::paths::RowPath;
 use self::record::{Cell, Record};
 use super::fingerprint::{Digest, Fingerprint};
 use super::walk::{FileStatus, Stamp};
@@ -23,8 +26,7 @@ use crate::print::{NAMED_MAX, count, explain};
 /// Compares the rows of one call with their earlier fingerprints.
 #[derive(Clone, Default)]
 pub(crate) struct NamedFiles {
-    /// The columns that commands use.
-    columns: BTreeSet<String>,
+    paths: Arc<BTreeSet<RowPath>>,
     rules: Rules,
     /// Many rows may name one file.
     digests: HashMap<Stamp, Digest>,
@@ -61,12 +63,8 @@ pub(crate) struct Compared {
 
 impl NamedFiles {
     pub(crate) fn new(pipeline: &Pipeline, rules: Rules) -> Self {
-        let keys = pipeline
-            .stages
-            .iter()
-            .flat_map(|stage| stage.command_keys());
         Self {
-            columns: keys.map(str::to_owned).collect(),
+            paths: Arc::new(RowPath::all_of(pipeline)),
             rules,
             ..Self::default()
         }
@@ -74,15 +72,12 @@ impl NamedFiles {
 
     /// Whether no command uses a cell.
     pub(crate) fn is_empty(&self) -> bool {
-        self.columns.is_empty()
+        self.paths.is_empty()
     }
 
-    /// The stamp of each used cell's file. While these stay the same, no comparison finds a change.
+    /// The stamp of each file that a row names. While these stay the same, no comparison finds a change.
     pub(crate) fn stamps(&self, meta: &Meta) -> impl Iterator<Item = Option<Stamp>> {
-        let files = self
-            .columns
-            .iter()
-            .map(|column| file_at(Path::new(&text(meta, column))));
+        let files = self.paths.iter().map(|path| file_at(&path.of(meta)));
         files.map(|file| file.map(|it| FileStatus::from(&it).stamp))
     }
 
@@ -92,13 +87,13 @@ impl NamedFiles {
         let earlier = Record::parse(fingerprint);
         let mut record = Record::default();
         let mut has_changed = false;
-        for column in self.columns.clone() {
-            let path = PathBuf::from(text(meta, &column));
+        for row_path in Arc::clone(&self.paths).iter() {
+            let path = row_path.of(meta);
             let before = earlier
-                .get(&column)
+                .get(&row_path.key)
                 .filter(|it| !self.rules.repeats || *it == Cell::Written);
             let (cell, is_change) = self.follow(&path, before, earlier.is_open.then_some(commands));
-            record.set(&column, cell);
+            record.set(&row_path.key, cell);
             has_changed |= is_change;
         }
 
@@ -190,16 +185,16 @@ impl NamedFiles {
         for (row, meta, fingerprint) in rows {
             let earlier = Record::parse(&fingerprint);
             let mut record = Record::default();
-            for column in &self.columns {
-                let path = PathBuf::from(text(&meta, column));
-                let before = earlier.get(column);
+            for row_path in self.paths.iter() {
+                let path = row_path.of(&meta);
+                let before = earlier.get(&row_path.key);
                 let (cell, _) = files.follow(&path, before, Some(Commands::Unfinished));
                 if before.is_some_and(|it| {
                     it.is_file() && cell.is_file() && !cell.is_same_version(it, false)
                 }) {
                     changed.insert(path);
                 }
-                record.set(column, cell);
+                record.set(&row_path.key, cell);
             }
             record.is_open = record.may_stay_open(&earlier);
             if record != earlier {

@@ -121,6 +121,26 @@ fn a_replaced_file_reruns_its_row_and_a_lost_one_fails_the_call() {
 }
 
 #[test]
+fn a_row_depends_on_a_path_that_its_command_builds_from_a_cell() {
+    let script = "echo {meta.id} >> starts; wc -l < data/{meta.id}.txt > {out_dir}/{meta.id} 2> {meta.id}.log";
+    for command in COMMANDS {
+        let project = Project::new(command, script);
+        project.served.dir.write("data/S1.txt", "a\n");
+        project.served.dir.write("data/S2.txt", "a\n");
+        project.served.dir.write("S1.log", "an earlier log\n");
+        project.call(0);
+
+        project.served.dir.write("data/S2.txt", "a\nb\nc\n");
+        fs::remove_file(project.served.dir.path("S1.log")).unwrap();
+        for _ in 0..2 {
+            project.call(0);
+            assert_eq!(project.read("out/S2"), "3\n", "{command}");
+            assert_eq!(project.starts(), ["S1", "S2", "S2"], "{command}");
+        }
+    }
+}
+
+#[test]
 fn a_file_that_the_commands_write_move_or_create_causes_no_rerun() {
     let scripts = [
         "echo {meta.id} >> starts; echo more >> {meta.file}",

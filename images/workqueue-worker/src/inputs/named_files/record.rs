@@ -1,4 +1,4 @@
-//! The stored form of the files that a row names: `[?]COLUMN=CELL,…`, where `COLUMN` is a hash.
+//! The stored form of the files that a row names: `[?]KEY=CELL,…`, where `KEY` is the hash of a path's key.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,7 +8,7 @@ use queue::name::hash;
 use crate::inputs::fingerprint::Fingerprint;
 use crate::inputs::walk::Stamp;
 
-/// The state of each cell that a command uses.
+/// The state of each path that a command builds from cells.
 #[derive(Default, PartialEq)]
 pub(super) struct Record {
     /// Whether the commands of the row may have changed the files since.
@@ -32,8 +32,8 @@ impl Record {
     /// Leaves out what it cannot read, such as the fingerprint of another client.
     pub(super) fn parse(text: &str) -> Self {
         let cells = text.trim_start_matches('?').split(',').filter_map(|entry| {
-            let (column, cell) = entry.split_once('=')?;
-            Some((u32::from_str_radix(column, 16).ok()?, Cell::parse(cell)?))
+            let (key, cell) = entry.split_once('=')?;
+            Some((u32::from_str_radix(key, 16).ok()?, Cell::parse(cell)?))
         });
         Self {
             is_open: text.starts_with('?'),
@@ -41,13 +41,13 @@ impl Record {
         }
     }
 
-    /// `None` if no command has used the column before.
-    pub(super) fn get(&self, column: &str) -> Option<Cell> {
-        self.cells.get(&(hash(column) as u32)).copied()
+    /// `None` if no command has used the path before.
+    pub(super) fn get(&self, key: &str) -> Option<Cell> {
+        self.cells.get(&(hash(key) as u32)).copied()
     }
 
-    pub(super) fn set(&mut self, column: &str, cell: Cell) {
-        self.cells.insert(hash(column) as u32, cell);
+    pub(super) fn set(&mut self, key: &str, cell: Cell) {
+        self.cells.insert(hash(key) as u32, cell);
     }
 
     /// A row that has never had a file stays open, which saves a request for each one.
@@ -64,8 +64,8 @@ impl Record {
 impl fmt::Display for Record {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut separator = if self.is_open { "?" } else { "" };
-        for (column, cell) in &self.cells {
-            write!(formatter, "{separator}{column:x}=")?;
+        for (key, cell) in &self.cells {
+            write!(formatter, "{separator}{key:x}=")?;
             match cell {
                 Cell::NoFile => write!(formatter, "-")?,
                 Cell::Written => write!(formatter, "w")?,

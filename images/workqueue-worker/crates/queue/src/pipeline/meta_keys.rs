@@ -26,13 +26,17 @@ impl Pipeline {
 }
 
 impl Stage {
+    /// The command's arguments and the values of its variables, with their placeholders.
+    pub fn command_words(&self) -> impl Iterator<Item = &str> {
+        self.run
+            .iter()
+            .flat_map(|run| run.command.iter().chain(run.env.values()))
+            .map(String::as_str)
+    }
+
     /// The keys that the command and its variables use.
     pub fn command_keys(&self) -> impl Iterator<Item = &str> {
-        let words = self
-            .run
-            .iter()
-            .flat_map(|run| run.command.iter().chain(run.env.values()));
-        words.flat_map(|word| placeholder_keys(word))
+        self.command_words().flat_map(placeholder_keys)
     }
 
     /// The keys that the conditions, `by` and `key` use.
