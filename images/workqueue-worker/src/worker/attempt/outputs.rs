@@ -77,8 +77,9 @@ pub(super) fn take(attempt: &Attempt<'_>, response_text: Option<String>) -> Resu
             let name = path.trim_prefix(&dir);
             let exists = to.join(name).try_exists()?;
             let unchanged = exists && refuse(attempt, path, name, &to.join(name))?;
-            let plan = || plan(attempt, path, name, unchanged);
-            planned.extend(while_syncing(path, plan)?);
+            if is_announced(attempt, path) {
+                planned.push(while_syncing(path, || plan(path, name, unchanged))?);
+            }
             outputs.push(Output {
                 name: encoded_path(name),
                 from: path.clone(),
@@ -167,7 +168,9 @@ fn publish_to_bucket<'a>(
     }
     let mut planned = Vec::new();
     for (path, name) in &outputs {
-        planned.extend(plan(attempt, path, name, false)?);
+        if is_announced(attempt, path) {
+            planned.push(plan(path, name, false)?);
+        }
     }
     let target = BucketTarget::open(attempt, &bucket.url)?;
     let uploads = target.check(&outputs)?;
@@ -176,21 +179,17 @@ fn publish_to_bucket<'a>(
     Ok((!bucket.is_passed_on).then_some(target))
 }
 
+fn is_announced(attempt: &Attempt<'_>, path: &Path) -> bool {
+    !attempt.source.is_exclusive() && !is_meta_file(path)
+}
+
 /// Describes an output for the queue, which records who has written each path.
-fn plan(
-    attempt: &Attempt<'_>,
-    path: &Path,
-    name: &Path,
-    unchanged: bool,
-) -> Result<Option<PlannedOutput>> {
-    if attempt.source.is_exclusive() || is_meta_file(path) {
-        return Ok(None);
-    }
-    Ok(Some(PlannedOutput {
+fn plan(path: &Path, name: &Path, unchanged: bool) -> Result<PlannedOutput> {
+    Ok(PlannedOutput {
         name: encoded_path(name),
         digest: sha256(path)?,
         unchanged,
-    }))
+    })
 }
 
 /// Does `work` while a large output is written to the disk. The sync before its publication is quick then.
