@@ -38,7 +38,8 @@ const UNSENT_BYTES_MAX: u32 = 256 * 1024;
 /// Extra time to finish the current response when a connection has reached its maximum age.
 const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The client of a connection. Every request to the admin interface carries it as an extension.
+/// The client of a connection. Every request to the admin interface, or through [`Listener::serve_http`], carries
+/// it as an extension.
 #[derive(Clone, Copy, Debug)]
 pub enum Peer {
     /// A client of a TCP port.
@@ -80,7 +81,7 @@ impl Peer {
 }
 
 impl Listener {
-    /// Accepts connections forever and serves each one with [`serve_connection`]. `tls` is called for each connection,
+    /// Accepts connections forever and serves each one with [`serve_peer`]. `tls` is called for each connection,
     /// which uses TLS if the call returns a configuration.
     pub async fn serve_http(
         &self,
@@ -97,13 +98,17 @@ impl Listener {
                 // it.
                 let _ = stream.set_nodelay(true);
                 let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+                let peer = stream.peer_addr().ok().map(|address| Peer::Tcp {
+                    address,
+                    is_own_user: false,
+                });
                 let Some(tls) = tls else {
-                    return serve_connection(stream, slot, router, life_max).await;
+                    return serve_peer(stream, slot, peer, router, Some(life_max)).await;
                 };
                 let handshake = TlsAcceptor::from(tls).accept(stream);
                 let error = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
                     Ok(Ok(stream)) => {
-                        return serve_connection(stream, slot, router, life_max).await;
+                        return serve_peer(stream, slot, peer, router, Some(life_max)).await;
                     }
                     Ok(Err(error)) => tls::describe_error(error.to_string()),
                     Err(_) => "the client did not finish it in time".to_owned(),

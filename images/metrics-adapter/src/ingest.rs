@@ -242,8 +242,8 @@ impl Ingest {
         if lines > 0 {
             tracing::warn!(
                 lines,
-                "exiting with pushed samples that were never scraped; to wait for a last scrape, \
-                 set --await-scrape, with a --grace above the scrape interval"
+                "exiting with pushed samples that were never scraped; a last scrape needs a running \
+                 scraper, --await-scrape, and a --grace above the scrape interval"
             );
         }
     }

@@ -29,6 +29,7 @@ pub mod scrape_failure;
 
 mod auth;
 pub mod explain;
+mod scrapers;
 mod state;
 mod watched_rules;
 pub mod web;

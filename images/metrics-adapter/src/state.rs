@@ -1,8 +1,8 @@
 //! The state of a running adapter, which request handlers, reloads and the management interface share.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use management::{Handle, LargeResponses, Listener};
@@ -14,6 +14,7 @@ use crate::config::{Config, Mode, PullLimits, WebConfig};
 use crate::ingest::{Ingest, IngestConfig};
 use crate::otlp_server::OtlpServer;
 use crate::pull::{InputContext, Probes, Pulled, Sidecars};
+use crate::scrapers::Scrapers;
 use crate::watched_rules::WatchedRules;
 
 /// Maximum number of scrape responses that are rendered concurrently.
@@ -39,6 +40,9 @@ pub(crate) struct AppState {
     pub is_paused: AtomicBool,
     /// Whether the metrics port is only open for the last scrape of a drain.
     pub closes_after_scrape: AtomicBool,
+    pub scrapers: Mutex<Scrapers>,
+    /// When a shutdown stops waiting for further scrapers, if one has the last samples.
+    pub round_deadline: OnceLock<Instant>,
     /// Responses that are being sent.
     pub sending: LargeResponses,
     pub renders: Semaphore,
@@ -123,6 +127,8 @@ impl AppState {
             counters: Counters::default(),
             is_paused: AtomicBool::new(false),
             closes_after_scrape: AtomicBool::new(false),
+            scrapers: Mutex::default(),
+            round_deadline: OnceLock::new(),
             sending: LargeResponses::default(),
             renders: Semaphore::new(RENDERS_MAX),
             logged_names: Mutex::default(),
@@ -133,12 +139,14 @@ impl AppState {
 
     /// Whether a drain waits for a scrape of the last pushed samples.
     pub(crate) fn awaits_last_scrape(&self) -> bool {
-        let has_unscraped = || {
-            self.ingest
-                .as_ref()
-                .is_some_and(|it| it.unscraped_lines() > 0)
+        let is_waiting = self.closes_after_scrape.load(Ordering::SeqCst);
+        let Some(ingest) = self.ingest.as_ref().filter(|_| is_waiting) else {
+            return false;
         };
-        self.closes_after_scrape.load(Ordering::SeqCst) && has_unscraped()
+        let lines = ingest.lines();
+        let deadline = self.round_deadline.get();
+        let has_time = deadline.is_none_or(|it| Instant::now() < *it);
+        ingest.unscraped_lines() > 0 || (has_time && self.scrapers.lock().may_lack(lines))
     }
 
     /// Closes the metrics port if a drain has kept it open for a scrape that is no longer needed.

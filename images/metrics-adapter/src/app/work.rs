@@ -2,12 +2,16 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use management::{Drain, Load};
 
 use crate::pull::{self, Pulled};
 use crate::state::AppState;
+
+/// The wait for further scrapers ends this long before the grace period, because it is no failure if none comes.
+const ROUND_MARGIN: Duration = Duration::from_secs(1);
 
 /// The work that the management interface pauses and drains.
 pub(super) struct Work {
@@ -31,6 +35,17 @@ impl Drain for Work {
         } else {
             self.app.listener.close();
         }
+    }
+
+    fn begin_stop(&self, within: Duration) {
+        let deadline = || Instant::now() + within.saturating_sub(ROUND_MARGIN);
+        self.app.round_deadline.get_or_init(deadline);
+    }
+
+    fn loss(&self) -> Option<String> {
+        let ingest = self.app.ingest.as_ref().filter(|_| self.awaits_scrape)?;
+        let lines = ingest.unscraped_lines();
+        (lines > 0).then(|| format!("pushed samples that were never scraped: {lines}"))
     }
 
     /// Refuses scrapes. Pushed metrics are still received, because datagrams and deltas would be lost otherwise.

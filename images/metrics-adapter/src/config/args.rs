@@ -31,7 +31,7 @@ pub struct Args {
     #[arg(long, value_name = "[HOST]:PORT", value_delimiter = ',', value_parser = listen_address)]
     pub otlp_listen: Vec<String>,
 
-    /// At shutdown, wait within --grace until a scrape has taken the last pushed samples, as a Job needs
+    /// At shutdown, wait within --grace until each scraper has taken the last pushed samples, as a Job needs
     #[arg(long)]
     pub await_scrape: bool,
 

@@ -7,6 +7,7 @@ use tokio::sync::SemaphorePermit;
 use super::output::{Gone, Part, PartSender};
 use crate::ingest::Revision;
 use crate::memory::Turn;
+use crate::scrapers::Scraper;
 use crate::state::AppState;
 
 /// The way from a page that is being written to its client.
@@ -47,10 +48,16 @@ impl<'a> Delivery<'a> {
         self.pass_on(bytes, false).await
     }
 
-    pub(super) async fn finish(mut self, rendered: Rendered, shows_all: bool) -> Result<(), Gone> {
+    /// `scraper` is set if the response has all series.
+    pub(super) async fn finish(
+        mut self,
+        rendered: Rendered,
+        scraper: Option<Scraper>,
+    ) -> Result<(), Gone> {
         self.rights = None;
         self.before_showing(Some(rendered.revision)).await;
-        if let Some(ingest) = self.app.ingest.as_ref().filter(|_| shows_all) {
+        if let Some((ingest, scraper)) = self.app.ingest.as_ref().zip(scraper) {
+            self.app.scrapers.lock().add(scraper, rendered.pushed_lines);
             ingest.set_scraped(rendered.pushed_lines);
             self.app.close_if_scraped();
         }

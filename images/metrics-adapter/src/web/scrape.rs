@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::request::Parts as Request;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use management::Slot;
+use management::{Peer, Slot};
 use tokio::task::JoinSet;
 
 use super::delivery::Delivery;
@@ -14,7 +14,9 @@ use super::encoding::Encoding;
 use super::output::{PartSender, Parts};
 use super::render;
 use super::response::{query, response, with_headers};
+use crate::http_source::TIMEOUT_HEADER;
 use crate::pull::Deadlines;
+use crate::scrapers::Scraper;
 use crate::state::{AppState, Live};
 
 pub(super) async fn respond(
@@ -30,6 +32,13 @@ pub(super) async fn respond(
         .map(|(_, name)| name)
         .collect();
     let shows_all = request.method == Method::GET && names.is_empty();
+    let scraper = match request.extensions.get() {
+        Some(Peer::Tcp { address, .. }) if shows_all => Some(Scraper {
+            address: address.ip(),
+            is_periodic: request.headers.contains_key(TIMEOUT_HEADER),
+        }),
+        _ => None,
+    };
     let connection = request.extensions.get::<Slot>().cloned();
 
     let (sender, mut receiver) = PartSender::new();
@@ -41,7 +50,7 @@ pub(super) async fn respond(
             render::render(&shared, &live, deadlines, encoding, names, &mut delivery).await;
         if let Ok(rendered) = rendered {
             // The client may have gone.
-            let _ = delivery.finish(rendered, shows_all).await;
+            let _ = delivery.finish(rendered, scraper).await;
         }
     });
 

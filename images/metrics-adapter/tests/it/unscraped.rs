@@ -1,12 +1,13 @@
 //! The log says when the adapter exits with pushed samples that no scrape has shown.
 
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 
-use testing::Signal;
-use testing::wait::until;
+use socket2::{Domain, Socket, Type};
+use testing::wait::{LONGEST, until};
+use testing::{Signal, http};
 
-use crate::support::adapter::{Adapter, call};
+use crate::support::adapter::{Adapter, call, command};
 
 /// Sends two lines without a scrape, runs `before_exit`, and returns the warnings of the shutdown about them.
 fn warnings(before_exit: impl Fn(&Adapter)) -> Vec<String> {
@@ -26,6 +27,25 @@ fn warnings(before_exit: impl Fn(&Adapter)) -> Vec<String> {
     let mut log = adapter.child.log();
     log.retain(|line| line.contains("never scraped"));
     log
+}
+
+fn send(adapter: &Adapter) {
+    let mut stream = TcpStream::connect(adapter.listener("statsd-tcp")).unwrap();
+    stream.write_all(b"rows:7|c\n").unwrap();
+    stream.shutdown(Shutdown::Write).unwrap();
+    assert_eq!(stream.read(&mut [0]).unwrap(), 0);
+}
+
+/// Scrapes as Prometheus does, from the address `127.0.0.HOST`.
+fn scrape_from(host: u8, adapter: &Adapter) -> String {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    let source = SocketAddr::from(([127, 0, 0, host], 0));
+    socket.bind(&source.into()).unwrap();
+    socket.set_read_timeout(Some(LONGEST)).unwrap();
+    socket.connect(&adapter.page.into()).unwrap();
+    let timeout = [("X-Prometheus-Scrape-Timeout-Seconds", "10")];
+    let request = http::request("GET", "/metrics", &timeout, "");
+    http::exchange(socket, &request).unwrap().text()
 }
 
 #[test]
@@ -49,12 +69,6 @@ fn an_exit_after_a_scrape_logs_no_loss() {
 #[test]
 fn await_scrape_delays_the_exit_only_until_the_last_samples_are_scraped() {
     let start = |grace| Adapter::statsd(&["--await-scrape", grace]);
-    let send = |adapter: &Adapter| {
-        let mut stream = TcpStream::connect(adapter.listener("statsd-tcp")).unwrap();
-        stream.write_all(b"rows:7|c\n").unwrap();
-        stream.shutdown(Shutdown::Write).unwrap();
-        assert_eq!(stream.read(&mut [0]).unwrap(), 0);
-    };
 
     let mut unscraped = start("--grace=1h");
     send(&unscraped);
@@ -71,4 +85,50 @@ fn await_scrape_delays_the_exit_only_until_the_last_samples_are_scraped() {
     send(&forgotten);
     forgotten.child.signal(Signal::SIGTERM);
     assert_eq!(forgotten.child.end().code(), Some(0));
+}
+
+#[test]
+fn both_of_two_prometheus_servers_get_the_last_samples() {
+    let mut adapter = Adapter::statsd(&["--await-scrape", "--grace=1h"]);
+    send(&adapter);
+    adapter.child.signal(Signal::SIGTERM);
+    adapter.child.logged("new work is refused");
+    for host in [2, 3, 2] {
+        assert!(scrape_from(host, &adapter).contains("\nrows 7"));
+    }
+    assert_eq!(adapter.child.end().code(), Some(0));
+}
+
+#[test]
+fn a_second_scraper_that_never_comes_is_no_failure() {
+    let mut adapter = Adapter::statsd(&["--await-scrape", "--grace=5s"]);
+    send(&adapter);
+    scrape_from(2, &adapter);
+    adapter.child.signal(Signal::SIGTERM);
+    adapter.child.logged("all work is finished");
+    assert_eq!(adapter.child.end().code(), Some(0));
+}
+
+#[test]
+fn the_termination_message_names_unscraped_samples_until_a_scrape() {
+    testing::needs::debug_build();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let message = || std::fs::read_to_string(file.path()).unwrap();
+    let mut job = command(&[
+        "statsd_exporter",
+        "--web.listen-address=127.0.0.1:0",
+        "--statsd.listen-udp=127.0.0.1:0",
+        "--statsd.listen-tcp=127.0.0.1:0",
+        "--await-scrape",
+        "--grace=1h",
+    ]);
+    job.env("TEST_TERMINATION_LOG", file.path());
+    let mut adapter = Adapter::start(job);
+    send(&adapter);
+
+    adapter.child.signal(Signal::SIGTERM);
+    until("the message", || message().contains("never scraped"));
+    adapter.metrics();
+    assert_eq!(adapter.child.end().code(), Some(0));
+    assert_eq!(message(), "");
 }
