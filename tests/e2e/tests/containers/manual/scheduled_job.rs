@@ -73,6 +73,9 @@ fn a_failed_backup_keeps_the_last_dump_and_only_messages_are_archived() -> Resul
     reader.follow_section(PAGE, "Make a nightly backup")?;
     reader.run("docker compose exec -T redis redis-cli set cart secret-cart")?;
     reader.run("sed -i 's|0 3 \\* \\* \\*|*/10 * * * * *|' compose.yml; docker compose up -d")?;
+    let beside_a_run_by_hand =
+        "docker compose exec -T backup flock /dumps sh -c 'rm -f /dumps/*; sleep 11; ls /dumps'";
+    ensure!(reader.run(beside_a_run_by_hand)?.trim().is_empty());
     let dump = "docker compose exec -T backup sh -c 'zcat /dumps/*.gz' | grep -ac secret-cart";
     reader.wait_for(dump, "1")?;
 
