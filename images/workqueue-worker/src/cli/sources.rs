@@ -31,6 +31,11 @@ pub(super) async fn find(
     let paths = &args.paths;
     let filter = FileFilter::new(&args.inputs.filter)?;
     if let Some(reader) = RowReader::new(&args.inputs.rows) {
+        ensure!(
+            args.inputs.filter.is_empty() || paths.iter().any(|path| url(path).is_some()),
+            "nothing was submitted: --include and --exclude select files, not rows; remove the flag, and use a \
+             `filter` stage or edit the table"
+        );
         return read_rows(reader, paths, &filter, pipeline)
             .await
             .context(NOTHING);

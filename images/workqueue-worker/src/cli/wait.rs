@@ -220,8 +220,7 @@ impl QueueCommand {
             for_each(self, choice, name).await?;
         }
 
-        let mut remedy =
-            "fix or --exclude the failed inputs and repeat the command, or set `on_dead: skip`";
+        let mut remedy = "fix the failed inputs or leave them out, and repeat the command, or set `on_dead: skip`";
         if self.policy.shows_submissions() {
             remedy = UNBLOCK;
             explain("`workqueue-worker logs` shows the output of all failed commands");
@@ -260,7 +259,7 @@ impl QueueCommand {
             value["unrouted"] = json!(unrouted);
             explain(&format!(
                 "{unrouted} files matched no route of a `split` stage, and were not processed \
-                 there; `status` names the stage"
+                 there; correct them, or add a route such as `rest: \"name=*\"`"
             ));
         }
         self.print_result(&text, &value)

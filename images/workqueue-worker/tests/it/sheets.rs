@@ -159,6 +159,16 @@ fn a_file_that_the_commands_write_move_or_create_causes_no_rerun() {
 }
 
 #[test]
+fn a_filter_for_files_is_refused_with_a_table() {
+    for (command, code) in [("run", 2), ("submit", 1), ("make", 2)] {
+        let project = Project::new(command, COUNT);
+        let output = project.call_for("sheet.csv", &["--exclude=S1"], code);
+        assert_says(&output, "--exclude");
+        assert!(!project.served.dir.path("starts").exists(), "{command}");
+    }
+}
+
+#[test]
 fn prune_keeps_the_result_of_another_row_with_the_same_number() {
     for command in COMMANDS {
         let project = Project::new(command, "echo > {out_dir}/{meta.id}");

@@ -66,6 +66,10 @@ struct Pattern {
 // === impl FilterArgs ===
 
 impl FilterArgs {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.include.is_empty() && self.exclude.is_empty()
+    }
+
     /// The values of `--include` and of `--exclude`, as they were typed.
     pub(crate) fn texts(&self) -> [impl Iterator<Item = &str>; 2] {
         [&self.include, &self.exclude].map(|patterns| patterns.iter().map(|it| it.text.as_str()))
