@@ -77,8 +77,8 @@ Changes .workload as .values ask, and sets .objects. The other templates get the
   {{- $_ := set . "selector" (dict "container-patterns/workload" .name) }}
   {{- $_ := set . "objects" list }}
 
-  {{- /* Each is put first, so log-sidecar starts first and stops last. */}}
-  {{- range list "leader-elector" "container-init" "ambassador-proxy" "metrics-adapter" "log-sidecar" }}
+  {{- /* Each is put first, so they stop in this order. The adapter's wait for a scrape must not delay the last logs. */}}
+  {{- range list "leader-elector" "container-init" "ambassador-proxy" "log-sidecar" "metrics-adapter" }}
     {{- if hasKey $.values . }}
       {{- include "container-patterns.add-sidecar" (dict "state" $ "name" . "values" (get $.values .)) }}
     {{- end }}

@@ -56,6 +56,18 @@ fn container(pod: &Value, name: &str) -> Value {
         .expect(name)
 }
 
+/// The kubelet stops sidecars in the reverse order of their start.
+#[test]
+fn log_sidecar_stops_before_the_adapter_waits_for_a_scrape() {
+    let values = "sidecars: {metrics-adapter: true, log-sidecar: {logDir: /logs, config: {store: {url: 's3://logs'}}}}";
+    for chart in charts() {
+        let objects = render(&chart, "shop", values);
+        let sidecars = items(&pod(&objects, "Deployment")["spec"]["initContainers"]);
+        let names: Vec<_> = sidecars.map(|it| &it["name"]).collect();
+        assert_eq!(names, ["metrics-adapter", "log-sidecar"]);
+    }
+}
+
 #[test]
 fn the_chart_has_the_version_of_the_images() {
     let line = format!("\nversion: {}\n", env!("CARGO_PKG_VERSION"));
