@@ -173,7 +173,7 @@ fn split_brain_warnings(flags: &Flags<'_>, discovery: &DiscoveryConfig) -> Vec<S
     let mut warnings = Vec::new();
     if matches!(discovery, DiscoveryConfig::Dns { .. }) {
         warnings.push(
-            "--peers-dns prevents a split brain only if the name lists every running member: set \
+            "--peers-dns prevents a split brain only if the name lists every running member: in Kubernetes, set \
              publishNotReadyAddresses and never force-delete pods, or use --backend kubernetes"
                 .to_owned(),
         );
@@ -249,7 +249,7 @@ pub(super) fn config(
     if matches!(discovery, DiscoveryConfig::Dns { .. }) && !args.follow_pods {
         warnings.push(
             "members that leave the name of --peers-dns keep their votes, so a rolling update of a Deployment \
-             leaves the group without a majority; set --follow-pods"
+             leaves the group without a majority; in Kubernetes, set --follow-pods"
                 .to_owned(),
         );
     }

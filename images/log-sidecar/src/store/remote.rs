@@ -440,7 +440,7 @@ fn found<T>(
 }
 
 /// Converts an error to a [`Failure`]. If access was denied, the message names the `permission` that the
-/// request needs.
+/// request needs. The response to a HEAD request has no body, so it looks the same for a wrong key.
 fn failure(error: &object_store::Error, permission: &str) -> Failure {
     let Problem {
         kind,
@@ -450,7 +450,7 @@ fn failure(error: &object_store::Error, permission: &str) -> Failure {
     match kind {
         ProblemKind::Exists => Failure::Exists,
         ProblemKind::Forbidden => Failure::Refused {
-            reason: format!("{reason}; the credentials need {permission}"),
+            reason: format!("{reason}; the credentials must be valid, and have {permission}"),
         },
         ProblemKind::Refused => Failure::Refused { reason },
         ProblemKind::NotSupported => Failure::NotSupported { reason },
