@@ -9,6 +9,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
+pub use self::meta_keys::split_at_meta_key;
 pub use self::position::StagePosition;
 use crate::id::StageName;
 use crate::item::{Item, Meta};

@@ -8,9 +8,8 @@ use std::mem;
 use std::path::PathBuf;
 
 use queue::Meta;
-use queue::pipeline::{Pipeline, text};
+use queue::pipeline::{Pipeline, split_at_meta_key, text};
 
-const CELL_START: &str = "{meta.";
 /// Outside quotes, these characters end a word, as white space does.
 const SEPARATORS: &str = "=<>|;&()`";
 
@@ -49,7 +48,7 @@ impl RowPath {
         }
         let key = match parts.as_slice() {
             [Part::Cell(column)] => column.clone(),
-            _ => join(&parts, |column| format!("{CELL_START}{column}}}")),
+            _ => join(&parts, |column| format!("{{meta.{column}}}")),
         };
         Some(Self { key, parts })
     }
@@ -61,9 +60,7 @@ impl RowPath {
 
 fn parse(mut text: &str) -> Vec<Part> {
     let mut parts = Vec::new();
-    while let Some((before, rest)) = text.split_once(CELL_START)
-        && let Some((column, after)) = rest.split_once('}')
-    {
+    while let Some((before, column, after)) = split_at_meta_key(text) {
         parts.extend(before.chars().map(Part::Character));
         parts.push(Part::Cell(column.to_owned()));
         text = after;

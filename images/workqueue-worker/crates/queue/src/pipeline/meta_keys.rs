@@ -1,16 +1,29 @@
 //! Finds the keys of the metadata that a stage uses, and that an item lacks.
 
 use std::collections::BTreeSet;
+use std::iter;
 
 use super::{Kind, Pipeline, Property, Stage};
 use crate::exact::SPELLING;
 use crate::item::{Failure, Item, Verdict};
 
+const PLACEHOLDER_START: &str = "{meta.";
+
+/// Splits a text at its first placeholder `{meta.NAME}` into the text before it, the name, and the text after it.
+#[must_use]
+pub fn split_at_meta_key(text: &str) -> Option<(&str, &str, &str)> {
+    let start = text.find(PLACEHOLDER_START)?;
+    let end = start + text[start..].find('}')?;
+    let (before, key) = text[..end].rsplit_once(PLACEHOLDER_START)?;
+    Some((before, key, &text[end + 1..]))
+}
+
 /// The names in the placeholders `{meta.NAME}` of a text.
 fn placeholder_keys(text: &str) -> impl Iterator<Item = &str> {
-    text.split("{meta.")
-        .skip(1)
-        .filter_map(|rest| Some(rest.split_once('}')?.0))
+    iter::successors(split_at_meta_key(text), |(.., after)| {
+        split_at_meta_key(after)
+    })
+    .map(|(_, key, _)| key)
 }
 
 impl Pipeline {
