@@ -10,7 +10,7 @@
 //! threads.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use management::{Traffic, TrafficKind, TrafficSource};
@@ -20,6 +20,8 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use statsd::Dialects;
 use statsd::mapping::Mapping;
 use statsd::registry::{Limits, MonotonicSecs, Registry};
+
+use crate::scrapers::{Scraper, Scrapers};
 
 mod cache;
 mod core;
@@ -108,8 +110,7 @@ pub struct Ingest {
     listeners: Vec<Arc<ListenerCounters>>,
     relays: Vec<Arc<RelayCounters>>,
     last_rejection: Mutex<Option<Rejection>>,
-    /// The number of lines that had arrived before the last complete scrape.
-    scraped_lines: AtomicU64,
+    scrapers: Mutex<Scrapers>,
     saving: Saving,
     waker: Arc<Waker>,
     stopping: AtomicBool,
@@ -162,7 +163,7 @@ impl Ingest {
             listeners: reader.counts(),
             relays: reader.relay_counts(),
             last_rejection: Mutex::default(),
-            scraped_lines: AtomicU64::new(0),
+            scrapers: Mutex::default(),
             saving: Saving::default(),
             waker: reader.waker(),
             stopping: AtomicBool::new(false),
@@ -226,14 +227,21 @@ impl Ingest {
     }
 
     /// Records that a response has all series, with the values of at least this many lines.
-    pub(crate) fn set_scraped(&self, lines: u64) {
-        self.scraped_lines.fetch_max(lines, Ordering::SeqCst);
+    pub(crate) fn set_scraped(&self, scraper: Scraper, lines: u64) {
+        self.scrapers.lock().add(scraper, lines);
     }
 
     /// The number of lines that no response has shown.
     pub(crate) fn unscraped_lines(&self) -> u64 {
-        let scraped = self.scraped_lines.load(Ordering::SeqCst);
+        let scraped = self.scrapers.lock().shown_lines();
         self.lines() - scraped
+    }
+
+    /// Whether no scraper has all lines. With `awaits_round`, also whether any scraper may lack some.
+    pub(crate) fn needs_scrape(&self, awaits_round: bool) -> bool {
+        let lines = self.lines();
+        let scrapers = self.scrapers.lock();
+        scrapers.shown_lines() < lines || (awaits_round && scrapers.may_lack(lines))
     }
 
     /// Warns about lines that no response has shown. Must be called after the reader has ended.

@@ -25,6 +25,11 @@ impl Scrapers {
         self.0.push_front((scraper, lines));
     }
 
+    /// The most lines that any scraper has.
+    pub(crate) fn shown_lines(&self) -> u64 {
+        self.0.iter().map(|(_, lines)| *lines).max().unwrap_or(0)
+    }
+
     /// Whether a scraper of the last round lacks some of these lines, or the first round has not ended.
     pub(crate) fn may_lack(&self, lines: u64) -> bool {
         let mut seen = BTreeSet::new();

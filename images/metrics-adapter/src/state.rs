@@ -14,7 +14,6 @@ use crate::config::{Config, Mode, PullLimits, WebConfig};
 use crate::ingest::{Ingest, IngestConfig};
 use crate::otlp_server::OtlpServer;
 use crate::pull::{InputContext, Probes, Pulled, Sidecars};
-use crate::scrapers::Scrapers;
 use crate::watched_rules::WatchedRules;
 
 /// Maximum number of scrape responses that are rendered concurrently.
@@ -40,7 +39,6 @@ pub(crate) struct AppState {
     pub is_paused: AtomicBool,
     /// Whether the metrics port is only open for the last scrape of a drain.
     pub closes_after_scrape: AtomicBool,
-    pub scrapers: Mutex<Scrapers>,
     /// When a shutdown stops waiting for further scrapers, if one has the last samples.
     pub round_deadline: OnceLock<Instant>,
     /// Responses that are being sent.
@@ -127,7 +125,6 @@ impl AppState {
             counters: Counters::default(),
             is_paused: AtomicBool::new(false),
             closes_after_scrape: AtomicBool::new(false),
-            scrapers: Mutex::default(),
             round_deadline: OnceLock::new(),
             sending: LargeResponses::default(),
             renders: Semaphore::new(RENDERS_MAX),
@@ -143,10 +140,8 @@ impl AppState {
         let Some(ingest) = self.ingest.as_ref().filter(|_| is_waiting) else {
             return false;
         };
-        let lines = ingest.lines();
         let deadline = self.round_deadline.get();
-        let has_time = deadline.is_none_or(|it| Instant::now() < *it);
-        ingest.unscraped_lines() > 0 || (has_time && self.scrapers.lock().may_lack(lines))
+        ingest.needs_scrape(deadline.is_none_or(|it| Instant::now() < *it))
     }
 
     /// Closes the metrics port if a drain has kept it open for a scrape that is no longer needed.

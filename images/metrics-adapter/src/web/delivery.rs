@@ -57,8 +57,7 @@ impl<'a> Delivery<'a> {
         self.rights = None;
         self.before_showing(Some(rendered.revision)).await;
         if let Some((ingest, scraper)) = self.app.ingest.as_ref().zip(scraper) {
-            self.app.scrapers.lock().add(scraper, rendered.pushed_lines);
-            ingest.set_scraped(rendered.pushed_lines);
+            ingest.set_scraped(scraper, rendered.pushed_lines);
             self.app.close_if_scraped();
         }
         self.pass_on(rendered.rest, true).await

@@ -7,7 +7,7 @@ use socket2::{Domain, Socket, Type};
 use testing::wait::{LONGEST, until};
 use testing::{Signal, http};
 
-use crate::support::adapter::{Adapter, call, command};
+use crate::support::adapter::{Adapter, call, statsd_command};
 
 /// Sends two lines without a scrape, runs `before_exit`, and returns the warnings of the shutdown about them.
 fn warnings(before_exit: impl Fn(&Adapter)) -> Vec<String> {
@@ -114,14 +114,7 @@ fn the_termination_message_names_unscraped_samples_until_a_scrape() {
     testing::needs::debug_build();
     let file = tempfile::NamedTempFile::new().unwrap();
     let message = || std::fs::read_to_string(file.path()).unwrap();
-    let mut job = command(&[
-        "statsd_exporter",
-        "--web.listen-address=127.0.0.1:0",
-        "--statsd.listen-udp=127.0.0.1:0",
-        "--statsd.listen-tcp=127.0.0.1:0",
-        "--await-scrape",
-        "--grace=1h",
-    ]);
+    let mut job = statsd_command(&["--await-scrape", "--grace=1h"]);
     job.env("TEST_TERMINATION_LOG", file.path());
     let mut adapter = Adapter::start(job);
     send(&adapter);

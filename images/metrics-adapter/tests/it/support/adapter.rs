@@ -34,17 +34,21 @@ pub(crate) fn run(args: &[&str]) -> Output {
 
 // === impl Adapter ===
 
+/// `statsd_exporter` on ports by the kernel, with UDP and TCP.
+pub(crate) fn statsd_command(flags: &[&str]) -> Command {
+    let mut args = vec![
+        "statsd_exporter",
+        "--web.listen-address=127.0.0.1:0",
+        "--statsd.listen-udp=127.0.0.1:0",
+        "--statsd.listen-tcp=127.0.0.1:0",
+    ];
+    args.extend(flags);
+    command(&args)
+}
+
 impl Adapter {
-    /// `statsd_exporter` on ports by the kernel, with UDP and TCP.
     pub(crate) fn statsd(flags: &[&str]) -> Self {
-        let mut args = vec![
-            "statsd_exporter",
-            "--web.listen-address=127.0.0.1:0",
-            "--statsd.listen-udp=127.0.0.1:0",
-            "--statsd.listen-tcp=127.0.0.1:0",
-        ];
-        args.extend(flags);
-        Self::start(command(&args))
+        Self::start(statsd_command(flags))
     }
 
     /// With a superset file.
