@@ -41,7 +41,8 @@ pub(super) fn inapplicable(page: &str, reason: &str, is_true_of: fn(&str) -> boo
 
 /// Whether all mounts of a printed Compose file are read-only.
 pub(super) fn writes_no_volume(compose_file: &str) -> bool {
-    compose_file.matches(":/").count() == compose_file.matches(":ro\"").count()
+    let without_urls = compose_file.replace("://", "");
+    without_urls.matches(":/").count() == compose_file.matches(":ro\"").count()
 }
 
 // === impl Deployment ===

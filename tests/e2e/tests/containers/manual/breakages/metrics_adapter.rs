@@ -14,7 +14,7 @@ const SCRAPE: &str = "curl -sf -H 'X-Prometheus-Scrape-Timeout-Seconds: 10' loca
 
 fn prepare(it: &Deployment) -> Result<()> {
     it.reader
-        .save_files_of("docs/metrics-adapter/one-endpoint.md")?;
+        .save_files_of_section("docs/metrics-adapter/one-endpoint.md", "In Compose")?;
     // This application has no JVM and no exporters.
     it.run(&format!("sed -i '/jmx\\|exporter/d' {CONFIG}"))
 }
