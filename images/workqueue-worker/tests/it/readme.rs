@@ -12,6 +12,8 @@ use crate::harness::PROGRAM;
 
 /// Starts a queue on Redis, which needs a server, and so has a test of its own.
 const ON_REDIS: &str = "--store redis://";
+/// In the baseline's manual, this page does not build on the others, and their queue would hold its ports.
+const INPUTS_PAGE: &str = "docs/workqueue-worker/inputs.md";
 
 /// Free addresses that replace the ones of the manual, which other programs may use.
 struct Addresses {
@@ -61,10 +63,13 @@ impl Addresses {
 fn commands_of_the_manual_print_what_it_shows() {
     let mut servers = 0;
     for mut examples in sessions(PROGRAM) {
-        // If the tests run in a container, outputs in its root file system would cause a warning.
-        let dir = tempfile::tempdir_in("/dev/shm").unwrap();
         examples.retain(|example| !example.commands.contains(ON_REDIS));
-        servers += follow(examples, dir.path()).len();
+        let inputs = Vec::from_iter(examples.extract_if(.., |it| it.page == INPUTS_PAGE));
+        for group in [examples, inputs] {
+            // If the tests run in a container, outputs in its root file system would cause a warning.
+            let dir = tempfile::tempdir_in("/dev/shm").unwrap();
+            servers += follow(group, dir.path()).len();
+        }
     }
     assert!(servers > 0, "the manual starts no queue");
 }
