@@ -10,7 +10,7 @@ mod procedures;
 mod reader;
 mod scheduled_job;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use self::reader::Reader;
 
@@ -191,10 +191,17 @@ fn metrics_adapter_reads_the_inputs_of_its_guide() -> Result<()> {
 
 #[test]
 fn scatter_gather_readme() -> Result<()> {
-    let reader = after("images/scatter-gather/README.md")?;
+    let page = "images/scatter-gather/README.md";
+    let reader = after(page)?;
+    // The baseline's page has another path.
+    let request = reader.commands_with(page, "curl ")?;
+    let path = request
+        .split_whitespace()
+        .find_map(|word| word.strip_prefix("localhost:8080"))
+        .context("the page sends no request to port 8080")?;
     reader.run("docker compose up -d")?;
     reader.wait_for(
-        &get_in_app("search:8080/search.json"),
+        &get_in_app(&format!("search:8080{path}")),
         r#"{"hits":[{"score":5},{"score":5}]}"#,
     )
 }
