@@ -232,9 +232,13 @@ macro_rules! conformance {
             default_ports_are_in_the_manual
             every_url_setting_is_listed
             help_is_readable_and_its_examples_work
-            manual_of_the_baseline_holds
             secrets_in_urls_are_not_shown
             version_names_the_commit
+        }
+
+        #[test]
+        fn manual_of_the_baseline_holds() {
+            $crate::conformance::manual_of_the_baseline_holds(&$subject.program);
         }
     };
     ($subject:expr; $($case:ident)+) => {

@@ -4,25 +4,28 @@
 mod configurations;
 mod names;
 
-use super::Subject;
+use std::path::Path;
+
 use crate::baseline::Manual;
+use crate::binaries::program_under_test;
 
 /// The flags, variables, keys, routes and metrics of the baseline's manual exist, and its configurations pass `check`.
+/// `built` is the debug build of the image, also if `TEST_BINARIES` names another one.
 ///
 /// # Panics
 /// A program that follows that manual would fail, and no exception names its upgrade step.
-pub fn manual_of_the_baseline_holds(subject: &Subject) {
+pub fn manual_of_the_baseline_holds(built: &Path) {
     let Some(manual) = Manual::get() else {
         return;
     };
-    let program = &subject.program;
+    let program = &program_under_test(built);
     let image = program.file_name().unwrap().to_str().unwrap();
     if !manual.root().join("docs").join(image).exists() {
         // The image is newer than the baseline.
         return;
     }
 
-    let mut breaks = names::missing(&manual, image, program);
+    let mut breaks = names::missing(&manual, image, program, built);
     breaks.extend(configurations::rejected(&manual, image, program));
     assert!(
         breaks.is_empty(),

@@ -32,8 +32,14 @@ const FOREIGN: [(&str, &str); 6] = [
 /// The pages of `--help`, by the words of their subcommands.
 struct Help(BTreeMap<String, String>);
 
-/// Describes each name that the image lacks.
-pub(super) fn missing(manual: &Manual, image: &str, program: &Path) -> Vec<String> {
+/// Describes each name that the image lacks. Texts are searched in `debug_build`, because the optimiser can turn a
+/// short text into operands of instructions.
+pub(super) fn missing(
+    manual: &Manual,
+    image: &str,
+    program: &Path,
+    debug_build: &Path,
+) -> Vec<String> {
     let reference = format!("docs/{image}/reference.md");
     // Other tests compare today's generated tables with the code.
     let today = table_names(&(readme::read(&reference) + &readme::read(COMMON_REFERENCE)));
@@ -69,7 +75,7 @@ pub(super) fn missing(manual: &Manual, image: &str, program: &Path) -> Vec<Strin
     missing.extend(
         in_binary
             .into_iter()
-            .filter(|text| !contains(program, text)),
+            .filter(|text| !contains(debug_build, text)),
     );
 
     let foreign = FOREIGN.iter().filter(|(of, _)| *of == image);
