@@ -18,9 +18,10 @@ pub fn other_binaries() -> Option<PathBuf> {
     std::env::var_os("TEST_BINARIES").map(|dir| crate::repository().join(dir))
 }
 
-/// Whether cargo has built this binary together with the running test, which is in the directory `deps` beside it.
+/// Whether cargo has built this binary together with the running test, which is in a subdirectory beside it.
 pub(crate) fn is_built_with_test(program: &Path) -> bool {
     let test = std::env::current_exe().unwrap_or_default();
-    let deps = program.with_file_name("deps").canonicalize();
-    deps.is_ok_and(|deps| test.parent() == Some(&deps))
+    let dir = program.parent().and_then(|dir| dir.canonicalize().ok());
+    // Some tests start their own executable, which is none of our binaries.
+    dir.is_some_and(|dir| test.ancestors().skip(2).any(|it| it == dir))
 }

@@ -143,9 +143,18 @@ pub struct Port {
 
 impl Subject {
     /// Replaces the binary as described in [`crate::binaries::program_under_test`].
+    ///
+    /// # Panics
+    /// [`crate::child::command`] does not replace it alike, so other tests would silently run the debug build.
     #[must_use]
     pub fn or_built_in_dir(mut self) -> Self {
+        let command = crate::child::command(&self.program, &["--version"]);
         self.program = crate::binaries::program_under_test(&self.program);
+        assert_eq!(
+            command.get_program(),
+            self.program,
+            "TEST_BINARIES needs the tests below the directory of the binaries; unset cargo's `build.build-dir`"
+        );
         self
     }
 }
