@@ -22,7 +22,7 @@ services:
       REDIS_URL: redis://localhost:6379
       CONTAINER_INIT_STARTUP: &health http://127.0.0.1:8000/health
       CONTAINER_INIT_READY: *health
-    healthcheck: {test: [CMD, /init/container-init, healthcheck, ready], interval: 5s}
+    healthcheck: {test: [CMD, /init/container-init, healthcheck, ready], interval: 5s, start_period: 5m}
     volumes: ["init:/init:ro", "logs:/logs"]
     depends_on:
       init: {condition: service_completed_successfully}

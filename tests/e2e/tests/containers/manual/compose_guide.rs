@@ -329,6 +329,17 @@ fn the_status_names_a_failed_job_and_each_stopped_service() -> Result<()> {
 }
 
 #[test]
+fn a_deployment_waits_for_an_application_that_starts_slowly() -> Result<()> {
+    let reader = with_file_of_the_guide()?;
+    // Three failed checks take 15 seconds.
+    reader.run(
+        r#"sed -i "s|command: gunicorn.*|command: sh -c 'sleep 25; exec gunicorn --bind :8000 shop'|" compose.yml
+           grep 'sleep 25' compose.yml; docker compose up -d --wait app"#,
+    )?;
+    reader.wait_for("curl -s localhost:8000/prices", "6 None")
+}
+
+#[test]
 fn a_job_has_the_grace_period_to_finish() -> Result<()> {
     let reader = with_file_of_the_guide()?;
     // The job needs longer than Docker's default of 10 seconds.
